@@ -31,6 +31,7 @@ _LONGEST_BASELINE_S = 30.0
 _SLOW_PAGE_S = 0.3
 """At the full rate, a slower page could get a long queue before that shows. A few requests try it first."""
 _BURST = 3
+_LEAST_REQUESTS = 6
 _LAST_REQUESTS = 15
 _POLL_S = 0.05
 
@@ -41,11 +42,13 @@ class Baseline:
 
     Attributes:
         flows: The usual rate of each caller that sends all the time.
+        regular: The callers and callees with traffic throughout the baseline, if only every few seconds.
     """
 
     requests: Sequence[Request]
     graph: CallGraph
     flows: dict[Flow, float]
+    regular: Collection[tuple[str, str]]
 
     def without(self, pairs: Collection[tuple[str, str]]) -> Baseline:
         """Return a copy that expects no traffic between these callers and dependencies."""
@@ -76,7 +79,7 @@ class BaselineRun:
         self._sender = sender
         self._progress = progress
 
-    def watch(self, meter: Meter, alone_s: float | None = None) -> Baseline:
+    def watch(self, meter: Meter, alone_s: float | None = None, least_s: float = 0.0) -> Baseline:
         """Watch the calls at the present pace. With *alone_s*, stop as soon as requests queue."""
         self._progress("watching who calls whom")
         first = meter.read()
@@ -93,12 +96,14 @@ class BaselineRun:
             if alone_s is not None and has_slowed_down(latencies, alone_s):
                 raise _RequestsQueue
 
-        requests = self._judge.check_baseline(BASELINE_S, while_sending)
+        requests = self._judge.check_baseline(max(BASELINE_S, least_s), while_sending)
         samples = meter.since(first.at)
         graph = call_graph(self._rounds.parts(), first.snapshot, meter.read().snapshot)
         periodic = graph.services_of(self._judge.periodic)
-        flows = steady.steady_flows(steady.rates(samples, graph))
-        return Baseline(requests, graph, {one: flows[one] for one in flows if one.caller not in periodic})
+        seconds = []
+        for second in steady.rates(samples, graph):
+            seconds.append({flow: rate for flow, rate in second.items() if flow.caller not in periodic})
+        return Baseline(requests, graph, steady.steady_flows(seconds), steady.regular_pairs(seconds))
 
     def watch_at_best_pace(self, meter: Meter, probe: Probe) -> Baseline:
         """Watch the calls at the full rate if the page sustains that, and otherwise one request at a time."""
@@ -111,7 +116,8 @@ class BaselineRun:
             self._set_serial(is_serial=True)
             self._sender.await_open_calls()
             self._judge.require_working()
-        return self.watch(meter)
+        # Only several requests show which services each of them reaches.
+        return self.watch(meter, least_s=_LEAST_REQUESTS * alone_s)
 
     def _set_serial(self, *, is_serial: bool) -> None:
         self._sender.is_serial = is_serial

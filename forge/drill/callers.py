@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from forge.drill.steady import Sample
-from forge.drill.targets import Target
+from forge.drill import steady
+from forge.drill.steady import Flow, Sample
+from forge.drill.targets import Pairs, Target
+from forge.drill.verdict import Caller
 from forge.fault_run.callers import CallGraph
-from forge.plan.faults.calls import HOST, Call, CallActivity
+from forge.plan.faults.calls import Call, CallActivity
 
-_HOST_LASTING_S = 5.0
-"""How long a connection from this machine must stay open. A shorter one may be the drill's own request."""
+_LASTING_S = 5.0
+"""How long a connection must stay open if a short one could be a health check or the drill's own request."""
+_STOPPED = "it called throughout the baseline, and has not called since"
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,28 +34,79 @@ class Looks:
     later: Sequence[Sample]
 
 
+def describe(
+    target: Target, graph: CallGraph, looks: Looks, usual: Mapping[Flow, float], regular: Pairs
+) -> list[Caller]:
+    """Describe the target's callers, and any other service whose steady traffic has stopped.
+
+    Args:
+        usual: The rate of each steady flow in the baseline.
+        regular: The pairs that had some traffic throughout the baseline.
+    """
+    seconds = steady.rates(looks.later, graph)
+    active = {(flow.caller, flow.callee) for flow in set().union(*seconds)}
+    silences = {}
+    for flow in steady.quiet_flows(usual, seconds):
+        silences[flow.caller, flow.callee] = steady.describe(flow, usual[flow], seconds)
+    found = []
+    for name in target.callers:
+        pair = (name, target.part.service)
+        is_back = has_returned(name, target, graph, looks)
+        has_stopped = pair in regular and pair not in active and not is_back
+        found.append(
+            Caller(
+                *pair,
+                had_connection=had_lasting_connection(name, target, graph, looks),
+                has_returned=is_back,
+                is_connected=any(
+                    _activity(call, looks.later[-1]).open
+                    for call in _calls(name, target, graph, looks.before)
+                ),
+                silence=silences.pop(pair, _STOPPED if has_stopped else ""),
+            )
+        )
+    return [*found, *(Caller(*pair, silence=silence) for pair, silence in silences.items())]
+
+
 def had_lasting_connection(caller: str, target: Target, graph: CallGraph, looks: Looks) -> bool:
-    """Whether the refusal has reset a connection that the caller keeps open."""
-    for call in _calls(caller, target, graph, looks.before):
+    """Whether the caller has lost a connection that it keeps open.
+
+    That includes one from the baseline that has gone since, because an earlier refusal may have caused that.
+    """
+    calls = list(_calls(caller, target, graph, looks.before))
+    has_none_open = not any(_activity(call, looks.before).open for call in calls)
+    for call in calls:
         open_ports = _activity(call, looks.before).open
-        if call.callee != target.part.name or not open_ports:
-            continue
-        if call in graph.lasting or open_ports & _activity(call, looks.earlier).open:
+        is_lasting = call in graph.lasting or bool(open_ports & _activity(call, looks.earlier).open)
+        if call.callee == target.part.name and is_lasting and (open_ports or has_none_open):
             return True
     return False
 
 
 def has_returned(caller: str, target: Target, graph: CallGraph, looks: Looks) -> bool:
-    """Whether the caller has connected to the target since the restore, or to a replica since the reset."""
+    """Whether the caller has connected to the target since the restore, or to a replica since the reset.
+
+    One replica of a server is enough, because a balancer may leave the others idle. But each replica of a
+    worker, which listens on no port, must replace a lasting connection with another lasting one.
+    """
     last = looks.later[-1]
-    for call in _calls(caller, target, graph, last):
+    calls = list(_calls(caller, target, graph, last))
+    workers = {call.caller for call in calls if call in graph.lasting and call.caller not in graph.listeners}
+    cut_off = set()
+    returned = set()
+    for call in calls:
+        is_refused = call.callee == target.part.name
         ages = _ages_of_new_connections(call, looks)
         # An attempt during the refusal is no return, and some runtimes count those too.
-        start = looks.later[0] if call.callee == target.part.name else looks.after_reset
+        start = looks.later[0] if is_refused else looks.after_reset
         has_connected = bool(ages) or _activity(call, last).connections > _activity(call, start).connections
-        if max(ages, default=0.0) >= _HOST_LASTING_S if caller == HOST else has_connected:
-            return True
-    return False
+        if call.caller in workers:
+            has_connected = max(ages, default=0.0) >= _LASTING_S
+            if is_refused and _activity(call, looks.before).open:
+                cut_off.add(call.caller)
+        if has_connected:
+            returned.add(call.caller)
+    return bool(returned) and cut_off <= returned
 
 
 def _ages_of_new_connections(call: Call, looks: Looks) -> list[float]:

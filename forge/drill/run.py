@@ -39,12 +39,14 @@ class _Refusal:
     """The record of one refusal, which is filled in as it goes. Times are Unix seconds.
 
     Attributes:
+        in_doubt: The callers that stayed away after an earlier refusal, and are not waited for again.
         samples: Two samples from before the refusal, and then one from just after the reset.
         returned_before_restart: For each service that was restarted, whether it had connected again by then.
     """
 
     target: Target
     began: float
+    in_doubt: Collection[str]
     samples: list[Sample]
     held_until: float = 0.0
     restored_at: float = 0.0
@@ -77,7 +79,7 @@ class Drill:
         self._sender = sender
         self._meter = meter
         self._graph = baseline.graph
-        self._usual_flows = baseline.flows
+        self._baseline = baseline
         self._flows = dict(baseline.flows)  # without those that have gone quiet
         self._search = search
         self._restarts_quiet_workers = restarts_quiet_workers
@@ -108,7 +110,7 @@ class Drill:
         self._rounds.name_next_fault(f"refuse:{so_far.target.label}")
         # A run of a slow command must begin after the refusal, or the refusal would have to wait for two.
         began = time.time() if self._judge.timing.is_serial else self._sender.resume()
-        refusal = _Refusal(so_far.target, began, samples)
+        refusal = _Refusal(so_far.target, began, {pair.caller for pair in so_far.doubts}, samples)
         try:
             injection = self._inject(refusal)
         except (UsageError, ToolMissing) as error:
@@ -196,16 +198,23 @@ class Drill:
     def _await_callers(self, refusal: _Refusal) -> None:
         """Send requests until the callers are back or their time is up, and check that all still works."""
         self._meter.read()
-        self._await(lambda: not any(caller.is_missed for caller in self._callers(refusal)))
+        self._await(lambda: not any(caller.is_missed for caller in self._awaited(refusal)))
+
+    def _awaited(self, refusal: _Refusal) -> list[Caller]:
+        return [caller for caller in self._callers(refusal) if caller.name not in refusal.in_doubt]
 
     def _await(self, is_done: Callable[[], bool]) -> None:
-        if is_done():
-            return
+        if not is_done():
+            began = self._send_until(is_done, time.time())
+            self._search.problem = self._judge.await_working(since=began)
+
+    def _send_until(self, is_done: Callable[[], bool], since: float) -> float:
+        """Send requests until *is_done*, or until the recovery time is up. Return when they began."""
         began = self._sender.resume()
-        deadline = began + self._judge.timing.recovery_s + (steady.WINDOW if self._flows else 0)
-        while not is_done() and time.time() < deadline:
+        # It takes some seconds to see that a connection lasts, or that traffic is steady.
+        while not is_done() and time.time() < since + self._judge.timing.recovery_s + steady.WINDOW:
             hold(_POLL_S)
-        self._search.problem = self._judge.await_working(since=began)
+        return began
 
     def _possible_jobs(self, refusal: _Refusal, down: Collection[str]) -> list[str]:
         """Return the services that have exited with 0, and may just have finished their work."""
@@ -222,7 +231,7 @@ class Drill:
         return possible_jobs(exits, self._graph, refusal.target.part.name, held)
 
     def _with_findings(self, seen: Round, refusal: _Refusal, exits: Sequence[str]) -> Round:
-        """Search for the culprit of a broken system, and after a cure wait for the other callers."""
+        """Search for the culprit of a broken system, and then wait for the other callers."""
         target = refusal.target
         damage = self._search.problem
         has_waited = time.time() >= refusal.restored_at + self._judge.timing.recovery_s
@@ -237,12 +246,23 @@ class Drill:
         missed = [one.name for one in self._callers(refusal) if has_waited and one.is_missed]
         *findings, last = self._search.explain(target, self._logs(refusal), missed, before_restart)
         findings.append(replace(last, notes=(*(f"{one}." for one in exits), *last.notes)))
-        if not self._search.problem:
+        if self._search.problem:
+            self._add_absent_to_repair(refusal)
+        else:
             self._await_callers(refusal)
-        is_cured = not self._search.problem
-        return replace(
-            seen, damage=damage, findings=findings, is_cured=is_cured, has_waited=has_waited or is_cured
-        )
+        return replace(seen, damage=damage, findings=findings, is_cured=not self._search.problem)
+
+    def _add_absent_to_repair(self, refusal: _Refusal) -> None:
+        """Add the callers that stay away to the advised restart, because the next drill cannot see them."""
+
+        def absent() -> list[str]:
+            names = [one.name for one in self._callers(refusal) if one.stays_away]
+            return [name for name in names if name not in self._search.unrepaired]
+
+        self._send_until(lambda: not absent(), refusal.restored_at)
+        self._sender.pause()
+        restartable = [name for name in absent() if not self._graph.why_no_restart(name)]
+        self._search.unrepaired = (*self._search.unrepaired, *restartable)
 
     def _with_callers(self, seen: Round, refusal: _Refusal) -> Round:
         """Add what each caller has done, and stop waiting for the traffic that has gone quiet."""
@@ -260,32 +280,22 @@ class Drill:
         return replace(seen, callers=found, unobserved=why)
 
     def _callers(self, refusal: _Refusal) -> list[Caller]:
-        """Describe the target's callers, and any other service whose steady traffic has stopped."""
-        target = refusal.target
-        looks = self._looks(refusal)
-        restarted = refusal.returned_before_restart
-        seconds = steady.rates(looks.later, self._graph)
-        silences = {}
-        for flow in steady.quiet_flows(self._flows, seconds):
-            silences[flow.caller, flow.callee] = steady.describe(flow, self._flows[flow], seconds)
         found = []
-        for name in target.callers:
-            why_spared = refusal.why_host_is_spared if name == HOST else ""
-            had_connection = callers.had_lasting_connection(name, target, self._graph, looks)
-            caller = Caller(
-                name,
-                target.part.service,
-                had_connection=had_connection and not why_spared,
-                has_returned=callers.has_returned(name, target, self._graph, looks),
-                silence=silences.pop((name, target.part.service), ""),
-                why_spared=why_spared,
-            )
-            if name in restarted:
-                caller = replace(
-                    caller, had_connection=False, has_returned=restarted[name], was_restarted=True
+        restarted = refusal.returned_before_restart
+        for caller in callers.describe(
+            refusal.target, self._graph, self._looks(refusal), self._flows, self._baseline.regular
+        ):
+            if caller.name == HOST and refusal.why_host_is_spared:
+                found.append(replace(caller, had_connection=False, why_spared=refusal.why_host_is_spared))
+            elif caller.name in restarted and caller.dependency == refusal.target.part.service:
+                found.append(
+                    replace(
+                        caller, had_connection=False, has_returned=restarted[caller.name], was_restarted=True
+                    )
                 )
-            found.append(caller)
-        return [*found, *(Caller(*pair, silence=silence) for pair, silence in silences.items())]
+            else:
+                found.append(caller)
+        return found
 
     def _looks(self, refusal: _Refusal) -> callers.Looks:
         earlier, before, *during = refusal.samples
@@ -312,7 +322,7 @@ class Drill:
 
     def _watch_again(self, service: str) -> None:
         """Wait for the steady traffic of a restarted worker, so that later refusals can check it."""
-        flows = {flow: rate for flow, rate in self._usual_flows.items() if flow.caller == service}
+        flows = {flow: rate for flow, rate in self._baseline.flows.items() if flow.caller == service}
         began = time.time()
         self._await(lambda: not self._quiet_flows(flows, began))
         quiet = self._quiet_flows(flows, began)

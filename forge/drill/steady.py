@@ -74,6 +74,13 @@ def steady_flows(baseline: Sequence[Mapping[Flow, float]]) -> dict[Flow, float]:
     return steady
 
 
+def regular_pairs(baseline: Sequence[Mapping[Flow, float]]) -> set[tuple[str, str]]:
+    """Return the callers and callees with traffic in each third of the baseline, however little."""
+    thirds = [baseline[len(baseline) * part // 3 : len(baseline) * (part + 1) // 3] for part in range(3)]
+    active = [{(flow.caller, flow.callee) for flow in set().union(*third)} for third in thirds]
+    return set.intersection(*active)
+
+
 def quiet_flows(steady: Mapping[Flow, float], seconds: Sequence[Mapping[Flow, float]]) -> list[Flow]:
     """Return the steady flows that never reached a tenth of their rate in four seconds out of five."""
     quiet = []

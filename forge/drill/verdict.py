@@ -25,8 +25,9 @@ class Caller:
 
     Attributes:
         dependency: The target's service, or another one to which the caller's traffic has stopped.
-        had_connection: The refusal has reset a lasting connection of the caller.
+        had_connection: The caller has lost a lasting connection.
         has_returned: It has connected again. After a restart, this says whether it had done so before.
+        is_connected: It has a connection to some replica of the dependency now.
         silence: How far its steady traffic has fallen, or an empty string.
         was_restarted: The search for a culprit has restarted it.
         why_spared: Why the refusal could not reach it, or an empty string.
@@ -37,15 +38,20 @@ class Caller:
     dependency: str
     had_connection: bool = False
     has_returned: bool = False
+    is_connected: bool = False
     silence: str = ""
     was_restarted: bool = False
     why_spared: str = ""
     errors: tuple[str, ...] = ()
 
     @property
+    def stays_away(self) -> bool:
+        return self.had_connection and not self.has_returned
+
+    @property
     def is_missed(self) -> bool:
         """Whether the caller's connection or its steady traffic has yet to come back."""
-        return bool(self.silence) or (self.had_connection and not self.has_returned)
+        return bool(self.silence) or self.stays_away
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +67,6 @@ class Round:
         possible_jobs: The services that have exited with 0, and may just have finished their work.
         findings: The result of the search for the cause of the damage.
         is_cured: That search's restarts have made the system work again.
-        has_waited: The callers have had the whole recovery time.
         unobserved: Why the calls to the target could not be seen in the end, or an empty string.
         failed_for_s: For how long requests kept failing after the restore.
     """
@@ -74,7 +79,6 @@ class Round:
     possible_jobs: Sequence[str] = ()
     findings: Sequence[Finding] = ()
     is_cured: bool = False
-    has_waited: bool = True
     unobserved: str = ""
     failed_for_s: float = 0.0
 
@@ -120,8 +124,12 @@ def _pairs(so_far: TargetResult, seen: Round, *, has_hit: bool) -> tuple[PairRes
     dependency = so_far.target.part.service
     # A caller that stayed away has no connection left to lose, so a later refusal cannot clear it.
     pairs = {pair.key: pair for pair in so_far.doubts}
+    recovered = {pair.caller for pair in so_far.pairs if pair.outcome is PairOutcome.RECOVERED}
     for caller in sorted(seen.callers, key=lambda one: one.dependency != dependency):
         outcome, detail = _outcome(caller, seen, has_hit=has_hit)
+        # A caller that moved to another replica in the first refusal has nothing to lose in the second.
+        if outcome is PairOutcome.NOT_TESTED and caller.is_connected and caller.name in recovered:
+            outcome, detail = PairOutcome.RECOVERED, ""
         if caller.dependency != dependency:
             own = pairs.get((caller.name, dependency))
             is_explained = own is not None and (own.is_in_doubt or own.outcome is PairOutcome.BROKEN)
@@ -150,7 +158,7 @@ def _outcome(caller: Caller, seen: Round, *, has_hit: bool) -> tuple[PairOutcome
         (any(one.service == caller.name for one in seen.findings), PairOutcome.BROKEN, ""),
         (caller.was_restarted and is_away, PairOutcome.DID_NOT_RECONNECT, ""),
         (caller.was_restarted, PairOutcome.NOT_JUDGED, "it was restarted"),
-        (caller.had_connection and is_away and seen.has_waited, PairOutcome.DID_NOT_RECONNECT, ""),
+        (caller.stays_away, PairOutcome.DID_NOT_RECONNECT, ""),
         (seen.damage and not seen.is_cured, PairOutcome.NOT_JUDGED, "the system stayed broken"),
         (caller.silence, PairOutcome.WENT_QUIET, caller.silence),
         (is_away, PairOutcome.NOT_TESTED, "it did not call again"),

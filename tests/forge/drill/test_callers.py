@@ -1,15 +1,17 @@
 """Which connections show that a caller was cut off, and that it has come back."""
 
+from dataclasses import replace
+
 import pytest
 
-from forge.drill.callers import Looks, had_lasting_connection, has_returned
+from forge.drill.callers import Looks, describe, had_lasting_connection, has_returned
 from forge.drill.steady import Sample
 from forge.drill.targets import choose_targets
 from forge.plan.faults.calls import HOST, Call, CallActivity, CallSnapshot
 from tests.forge.fault_run.graphs import graph
 
-CALLS = f"web-1>db-1 web-2>db-1 web-1>db-2 cron>db-1 {HOST}>db-1"
-GRAPH = graph(CALLS, short=["cron>db-1"])
+CALLS = f"web-1>db-1 web-2>db-1 web-1>db-2 cron>db-1 worker-1>db-1 worker-2>db-1 {HOST}>db-1"
+GRAPH = replace(graph(CALLS, short=["cron>db-1"]), listeners=frozenset({"web-1", "web-2"}))
 (DB_1,), _ = choose_targets(GRAPH, ["db"], [])
 
 
@@ -17,7 +19,7 @@ def looks(call, *samples):
     """Each sample is the count of connections, and then the open ones' ports. They are 3 s apart."""
     made = []
     for index, (count, *ports) in enumerate(samples):
-        activity = CallActivity(frozenset(ports), connections=count)
+        activity = CallActivity(frozenset(ports), packets=count, connections=count)
         made.append(Sample(3 * index, CallSnapshot({Call(*call.split(">"), 80): activity})))
     return Looks(*made[:3], made[3:])
 
@@ -26,7 +28,7 @@ def looks(call, *samples):
     ("call", "earlier", "before", "expected"),
     [
         pytest.param("web-1>db-1", [1], [2], True, id="a pool that has renewed its connection"),
-        pytest.param("web-1>db-1", [1], [], False, id="a pool that has closed its idle connection"),
+        pytest.param("web-1>db-1", [1], [], True, id="a connection that has gone since the baseline"),
         pytest.param("web-1>db-2", [1], [1], False, id="a connection to another replica"),
         pytest.param("cron>db-1", [], [1], False, id="a call in progress"),
         pytest.param("cron>db-1", [1], [1], True, id="a connection that is younger than the baseline"),
@@ -50,6 +52,9 @@ def test_a_lasting_connection(call, earlier, before, expected):
         pytest.param(
             "web-1>db-2", [[1, 1], [1, 1], [1, 1]], False, id="an old connection to another replica"
         ),
+        pytest.param("cron>db-1", [[1], [1], [2]], True, id="a worker that never keeps a connection"),
+        pytest.param("worker-1>db-1", [[1], [1], [2, 2], [3]], False, id="a dead worker's health check"),
+        pytest.param("worker-1>db-1", [[1], [2, 2], [2, 2], [2, 2]], True, id="a worker that is back"),
         pytest.param(f"{HOST}>db-1", [[1], [2, 2], [3, 3], [4, 4]], False, id="the drill's own requests"),
         pytest.param(f"{HOST}>db-1", [[1], [2, 2], [2, 2], [2, 2]], True, id="a program on this machine"),
     ],
@@ -57,3 +62,36 @@ def test_a_lasting_connection(call, earlier, before, expected):
 def test_a_return(call, since_reset, expected):
     seen = looks(call, [1, 1], [1, 1], *since_reset)
     assert has_returned(GRAPH.service_of(call.split(">")[0]), DB_1, GRAPH, seen) == expected
+
+
+def together(first, second):
+    def both(one, other):
+        return Sample(one.at, CallSnapshot({**one.snapshot.calls, **other.snapshot.calls}))
+
+    around = [(one.earlier, one.before, one.after_reset) for one in (first, second)]
+    return Looks(*map(both, *around), list(map(both, first.later, second.later)))
+
+
+@pytest.mark.parametrize(("service", "expected"), [("web", True), ("worker", False)])
+def test_only_a_servers_replica_may_stay_away(service, expected):
+    back = looks(f"{service}-1>db-1", [1, 1], [1, 1], [1], [2, 2], [2, 2], [2, 2])
+    away = looks(f"{service}-2>db-1", [1, 1], [1, 1], [1], [1], [1], [1])
+    assert has_returned(service, DB_1, GRAPH, together(back, away)) == expected
+
+
+def test_a_caller_that_has_moved_to_another_replica_loses_nothing():
+    left = looks("web-1>db-1", [1], [1], [1], [1])
+    moved = looks("web-1>db-2", [1, 1], [1, 1], [1, 1], [1, 1])
+    assert not had_lasting_connection("web", DB_1, GRAPH, together(left, moved))
+
+
+@pytest.mark.parametrize(
+    ("regular", "last_count", "is_missed"),
+    [({("cron", "db")}, 1, True), ({("cron", "db")}, 2, False), (set(), 1, False)],
+    ids=["a regular caller stops", "it calls again", "an occasional caller stops"],
+)
+def test_only_a_regular_caller_without_a_lasting_connection_is_missed(regular, last_count, is_missed):
+    seen = looks("cron>db-1", [1], [1], [1], [1], [last_count])
+    assert [one.is_missed for one in describe(DB_1, GRAPH, seen, {}, regular) if one.name == "cron"] == [
+        is_missed
+    ]

@@ -12,6 +12,7 @@ import pytest
 from tests.forge.kit.drilled import FINISHER, QUICK, STORE, SUBSCRIBER, WEB, WORKER, culprits, drill, pairs
 from tests.forge.kit.sweeps import embedded_lab
 from tests.kit.guides import blocks, read
+from tests.kit.ports import free_port
 
 pytestmark = pytest.mark.slow
 
@@ -31,14 +32,20 @@ def lab_of(tmp_path, **programs):
             "dependsOn": ["store"],
         }
         services.append(service | ({"ports": ["127.0.0.1::8000"]} if name == "web" else {"job": False}))
-    return embedded_lab(tmp_path / "lab", {"services": services}, files)
+    return embedded_lab(tmp_path / "lab", {"services": services}, on_own_port(files))
+
+
+def on_own_port(files):
+    """A drill with --command stops if another lab's store holds the same port of this machine."""
+    port = str(free_port())
+    return {name: text.replace("7000", port) for name, text in files.items()}
 
 
 def test_an_idle_subscriber_passes_only_if_it_comes_back_or_is_skipped(tmp_path):
     with lab_of(
         tmp_path, web=(WEB, "fixed"), deaf=(SUBSCRIBER, "keeps"), alert=(SUBSCRIBER, "fixed")
     ) as forge:
-        output, rows = drill(forge, URL, "--recovery=8s", "--restart", check=6)
+        output, rows = drill(forge, URL, "--recovery=5s", "--restart", check=6)
         assert pairs(forge) == {"alert": "recovered", "deaf": "did-not-reconnect", "web": "recovered"}
         assert (rows["store"]["outcome"], "deaf | error" in output) == ("not-judged", True)
 
@@ -89,6 +96,24 @@ def test_at_a_terminal_the_drill_asks_before_a_restart(tmp_path, answer, is_rest
         assert (b"Restarting web cured it" in shown) == is_restarted
 
 
+@pytest.mark.long
+def test_the_advice_after_an_exit_also_restarts_a_caller_that_stays_away(tmp_path):
+    with lab_of(
+        tmp_path, worker=(WORKER, "exits"), deaf=(SUBSCRIBER, "keeps"), alert=(SUBSCRIBER, "fixed")
+    ) as forge:
+        forge("up")
+        output, _ = drill(forge, "--command=true", "--recovery=8s", check=6)
+        assert set(re.search("To fix it, run `.* restart (.*)`", output)[1].split()) == {"deaf", "worker"}
+
+
+@pytest.mark.long
+def test_a_caller_that_polls_every_two_seconds_must_call_again(tmp_path):
+    poller = "import socket, time\ntry:\n    while not time.sleep(1.7):\n        socket.create_connection(('store', 7000)).close()\nfinally:\n    time.sleep(9999)\n"
+    with lab_of(tmp_path, web=(WEB, "fixed"), poller=(poller, "")) as forge:
+        drill(forge, URL, "--hold=3s", "--recovery=5s", check=6)
+        assert pairs(forge) == {"poller": "went-quiet", "web": "recovered"}
+
+
 def test_a_lab_that_the_drill_has_made_is_repaired_without_asking(tmp_path):
     with lab_of(tmp_path, web=(WEB, "keeps")) as forge:
         # A lab that writes to its folder is not disposable.
@@ -108,7 +133,7 @@ def test_a_worker_that_quits_with_0_never_passes(tmp_path, fields, outcome):
         "store.py": STORE,
         "worker.py": WORKER.replace("            raise\n", "            sys.exit()\n"),
     }
-    with embedded_lab(tmp_path / "lab", spec, files) as forge:
+    with embedded_lab(tmp_path / "lab", spec, on_own_port(files)) as forge:
         _, rows = drill(forge, "--command=true", check=6)
         assert rows["store"]["outcome"] == outcome
 

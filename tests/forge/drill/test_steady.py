@@ -2,7 +2,7 @@
 
 import pytest
 
-from forge.drill.steady import Flow, Sample, quiet_flows, rates, steady_flows
+from forge.drill.steady import Flow, Sample, quiet_flows, rates, regular_pairs, steady_flows
 from forge.plan.faults.calls import Call, CallActivity, CallSnapshot
 from tests.forge.fault_run.graphs import graph
 
@@ -46,3 +46,9 @@ def test_replicas_are_summed_and_members_and_this_machine_are_not():
         return Sample(at, CallSnapshot(counted))
 
     assert rates([sample(0, 5), sample(2, 15)], graph(calls)) == [{FLOW: 10}]
+
+
+@pytest.mark.parametrize(("sent", "is_regular"), [("101101", True), ("011010", True), ("110001", False)])
+def test_a_regular_caller_calls_in_each_third_of_the_baseline(sent, is_regular):
+    baseline = [{FLOW: 1} if second == "1" else {} for second in sent]
+    assert regular_pairs(baseline) == ({("worker", "db")} if is_regular else set())

@@ -75,6 +75,18 @@ def judged(*rounds):
             Round([WEB, AWAY]),
             Round([WEB, OCCASIONAL]),
         ),
+        row(
+            "a caller stays at another replica",
+            "recovered: recovered",
+            Round([BACK]),
+            Round([replace(OCCASIONAL, is_connected=True)]),
+        ),
+        row(
+            "a caller is not seen after the second refusal",
+            "skipped: not-tested",
+            Round([BACK]),
+            Round([OCCASIONAL]),
+        ),
         row("only the culprit fails", "broken: broken recovered", Round([CULPRIT, BACK], **CURED)),
         row(
             "another caller had not reconnected before its restart",
@@ -88,9 +100,9 @@ def judged(*rounds):
         ),
         row("nobody recovers in a broken system", "broken: broken not-judged", Round([WEB, BACK], **DAMAGE)),
         row(
-            "an early finding has left a caller no time",
-            "broken: broken not-judged",
-            Round([WEB, AWAY], has_waited=False, **DAMAGE),
+            "a caller stays away beside a finding",
+            "broken: broken did-not-reconnect",
+            Round([WEB, AWAY], **DAMAGE),
         ),
         row("the refusal lapses", "not-judged: not-judged", Round([WEB], lapse="the rules are gone")),
         row(
