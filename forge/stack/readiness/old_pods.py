@@ -1,12 +1,13 @@
 """Explain why a rollout keeps a workload's old pods, and decide which of them Forge may delete. No I/O.
 
 An unready pod may be a working member of a store that only misses a peer, and its `emptyDir` goes with it. So
-Forge deletes only a pod that has never been ready, or one that was already crashing before the run.
+Forge deletes only a pod that has never been ready, or one that was already crashing before the run. Even the
+former may be restoring or seeding its data, so it stays while it runs, unless the edit corrects its probe.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from forge.plan.objects import Object
 from forge.plan.readiness.states import MIN_UPTIME_S, Cause, Program, Verdict, judge
@@ -15,6 +16,7 @@ from forge.stack.pods.pod_states import pod_states
 
 _NEW_POD_S = 20.0
 """How long a new pod must run without turning ready before the old pods that run are deleted for it."""
+_PROBE_HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc")
 
 
 def why_pods_stay(workload: Object) -> str:
@@ -63,6 +65,11 @@ class StatefulRollout:
     def unready_new_pods(self) -> list[Object]:
         return [pod for pod in self.unready_pods() if pod in self._new]
 
+    def starting_old_pods(self) -> list[Object]:
+        """Return the old pods that may only be slow to start. The controller replaces them once ready."""
+        begun = [pod for pod in self.old if _was_never_ready(pod) and _has_begun(pod)]
+        return [pod for pod in begun if not _has_failed_container(pod) and not self._has_old_probe(pod)]
+
     def to_delete(self, crashing_before: Mapping[str, str]) -> list[Object]:
         """Return the old pods that Forge may delete now.
 
@@ -73,7 +80,8 @@ class StatefulRollout:
         if never_ready:
             # A member with a wrong probe may work. It stays while the edit could still turn out to be bad.
             may_delete_running = self._has_settled() and all(map(self._stays_up, self._new))
-            return [pod for pod in never_ready if may_delete_running or not _runs(pod)]
+            broken = [pod for pod in never_ready if pod not in self.starting_old_pods()]
+            return [pod for pod in broken if may_delete_running or not _runs(pod)]
         pod = self._next_in_turn()
         if pod is None or not self._was_crashing(pod, crashing_before) or not _keeps_exiting(pod):
             return []
@@ -103,6 +111,13 @@ class StatefulRollout:
         strategy = self._spec.get("updateStrategy") or {}
         is_bare = "type" in strategy and strategy.get("rollingUpdate") is None
         return is_bare and any(_ordinal(other) > _ordinal(pod) for other in self.old)
+
+    def _has_old_probe(self, pod: Object) -> bool:
+        """Whether the template has changed what a probe of a running, unready container checks."""
+        statuses = pod["status"].get("containerStatuses") or ()
+        unready = {one["name"] for one in statuses if _is_running(one) and not one.get("ready")}
+        new = _probe_handlers(self._spec["template"], unready)
+        return any(new.get(probe) != old for probe, old in _probe_handlers(pod, unready).items())
 
     def _was_crashing(self, pod: Object, crashing_before: Mapping[str, str]) -> bool:
         """Whether an old pod was crashing before the run, in a way that its deletion may fix."""
@@ -170,7 +185,33 @@ def _keeps_exiting(pod: Object) -> bool:
 
 
 def _runs(pod: Object) -> bool:
-    return any("running" in (one.get("state") or {}) for one in pod["status"].get("containerStatuses") or ())
+    status = pod["status"]
+    containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    return any(map(_is_running, containers))
+
+
+def _has_begun(pod: Object) -> bool:
+    """Whether a container runs, or an init container has completed and the next has yet to start."""
+    inits = pod["status"].get("initContainerStatuses") or ()
+    return _runs(pod) or any("terminated" in (one.get("state") or {}) for one in inits)
+
+
+def _is_running(container_status: Object) -> bool:
+    return "running" in (container_status.get("state") or {})
+
+
+def _has_failed_container(pod: Object) -> bool:
+    return any(one.phase in (Phase.STARTING, Phase.BROKEN) or one.is_blocked for one in pod_states(pod))
+
+
+def _probe_handlers(pod: Object, names: Collection[str]) -> dict[tuple[str, str], list[Object | None]]:
+    """Return the startup and readiness probes of the containers in *names*, without their timing."""
+    handlers = {}
+    for container in pod["spec"]["containers"]:
+        for kind in ("startupProbe", "readinessProbe"):
+            if container["name"] in names and container.get(kind):
+                handlers[container["name"], kind] = list(map(container[kind].get, _PROBE_HANDLERS))
+    return handlers
 
 
 def _is_ready(pod: Object) -> bool:

@@ -36,6 +36,7 @@ class RolloutUnblocker:
         self._now = now
         self._crashing_before = crashing_before
         self._deleted: set[tuple[str, str, str]] = set()
+        self._kept: set[str] = set()
 
     @property
     def has_deleted(self) -> bool:
@@ -65,12 +66,17 @@ class RolloutUnblocker:
             poll_until(read, Deadline(cancel, _CONTROLLER_S))
             if rollout is None:
                 return None
+            for pod in rollout.starting_old_pods():
+                name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
+                if uid not in self._kept:
+                    self._kept.add(uid)
+                    progress(f"keeping pod {name} of {ref} while it starts; delete it if it is stuck")
             revision = rollout.revision
             doomed = []
             for pod in rollout.to_delete(self._crashing_before):
                 name = pod["metadata"]["name"]
                 if (ref.namespace, name, revision) not in self._deleted:
-                    progress(f"deleting pod {name}, which blocks the rollout of {ref}")
+                    progress(f"warning: deleting pod {name}, which blocks the rollout of {ref}")
                     doomed.append(ObjectRef("v1", "Pod", ref.namespace, name, pod["metadata"]["uid"]))
             if doomed:
                 delete.broken_pods(doomed, kube, cancel)
@@ -104,6 +110,8 @@ def _advice(rollout: StatefulRollout, ref: ObjectRef, cluster: str) -> str:
     steps = [f"the rollout of {ref} is stuck, with unready pods of the old template"]
     for pod in rollout.unready_new_pods()[:1]:
         steps.append(f"first check pod {pod['metadata']['name']}, which has the new one and is unready too")
+    for pod in rollout.starting_old_pods()[:1]:
+        steps.append(f"if pod {pod['metadata']['name']} is only slow to start, wait and run `up` again")
     if rollout.would_stay_old(old[0]):
         steps.append("set its updateStrategy.rollingUpdate.partition to 0, or deleted pods return unchanged")
     steps.append(

@@ -8,13 +8,15 @@ from forge.stack.readiness.old_pods import StatefulRollout
 
 STARTED, NOW = 1000, 5000
 ORDERED, PARALLEL = {}, {"podManagementPolicy": "Parallel"}
+PROBE = {"tcpSocket": {"port": 6379}}
+TEMPLATE = {"spec": {"containers": [{"name": "db", "readinessProbe": PROBE | {"failureThreshold": 30}}]}}
 
 
 def at(seconds):
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def state(ready, changed, *, up_s=None, restarts=0, waiting="CrashLoopBackOff", probe=True):
+def state(ready, changed, *, up_s=None, restarts=0, waiting="CrashLoopBackOff", probe=PROBE):
     """Return the spec and status of a pod as a kubelet reports them. Without *up_s*, its container is down."""
     current = {"waiting": {"reason": waiting}} if up_s is None else {"running": {"startedAt": at(NOW - up_s)}}
     container = {"name": "db", "ready": ready, "restartCount": restarts, "state": current}
@@ -23,9 +25,15 @@ def state(ready, changed, *, up_s=None, restarts=0, waiting="CrashLoopBackOff", 
         container["lastState"] = {"terminated": run}
     condition = {"type": "Ready", "status": str(ready), "lastTransitionTime": at(changed)}
     return {
-        "spec": {"containers": [{"name": "db", "readinessProbe": {"exec": {}} if probe else None}]},
+        "spec": {"containers": [{"name": "db", "readinessProbe": probe}]},
         "status": {"startTime": at(STARTED), "conditions": [condition], "containerStatuses": [container]},
     }
+
+
+def beside(pod, field, other):
+    """Add the container of the pod *other* to *pod*, with its status in *field*."""
+    extra = other["status"]["containerStatuses"][0] | {"name": "other"}
+    return pod | {"status": pod["status"] | {field: [*pod["status"].get(field, ()), extra]}}
 
 
 STATES = {
@@ -34,14 +42,26 @@ STATES = {
     "exiting": state(False, NOW - 30, restarts=4),
     "exiting-since-its-first-second": state(False, STARTED + 1, restarts=4),
     "exited-once": state(False, NOW - 1),
-    "between-crashes": state(True, NOW - 2, up_s=2, restarts=4, probe=False),
-    "just-started-without-probe": state(True, NOW - 2, up_s=2, probe=False),
+    "between-crashes": state(True, NOW - 2, up_s=2, restarts=4, probe=None),
+    "just-started-without-probe": state(True, NOW - 2, up_s=2, probe=None),
     "never-crashing": state(False, STARTED, restarts=4),
     "never-restarting": state(False, STARTED, up_s=9, restarts=1),
     "never-pulled": state(False, STARTED, waiting="ImagePullBackOff"),
     "never-running": state(False, STARTED, up_s=3000),
+    "never-probed-right": state(False, STARTED, up_s=3000, probe={"tcpSocket": {"port": 1}}),
+    "never-initialized": state(False, STARTED, waiting="PodInitializing", probe={"tcpSocket": {"port": 1}}),
     "never-starting": state(False, STARTED, up_s=5),
     "never-scheduled": {"spec": {}, "status": {"phase": "Pending"}},
+}
+COMPLETED = {"status": {"containerStatuses": [{"state": {"terminated": {"exitCode": 0}}}]}}
+STATES |= {
+    "restored": beside(STATES["never-initialized"], "initContainerStatuses", COMPLETED),
+    "restored-never-pulled": beside(STATES["never-pulled"], "initContainerStatuses", COMPLETED),
+    "restoring": beside(STATES["never-initialized"], "initContainerStatuses", STATES["never-running"]),
+    "failing-to-restore": beside(
+        STATES["never-initialized"], "initContainerStatuses", STATES["never-crashing"]
+    ),
+    "crashing-with-sidecar": beside(STATES["never-crashing"], "containerStatuses", STATES["never-running"]),
 }
 
 
@@ -62,7 +82,7 @@ def rollout(members, spec=ORDERED, revision="new"):
         pods.append({"metadata": metadata, **STATES[name]})
     live = {
         "metadata": {"uid": "db"},
-        "spec": {"replicas": 3, **spec},
+        "spec": {"replicas": 3, "template": TEMPLATE, **spec},
         "status": {"updateRevision": revision},
     }
     return StatefulRollout(live, pods, NOW)
@@ -78,16 +98,22 @@ def deleted(members, spec=ORDERED, before=None):
     ("members", "ordered", "parallel"),
     [
         ("old:never-crashing old:never-pulled old:never-scheduled", [0, 1, 2], [0, 1, 2]),
-        ("old:never-running - -", [0], []),
+        ("old:never-probed-right - -", [0], []),
+        ("old:restored-never-pulled - -", [0], [0]),
+        ("old:failing-to-restore old:crashing-with-sidecar new:ready", [0, 1], [0, 1]),
+        # A member that runs may be seeding or restoring its data. A probe's new timing does not say otherwise.
+        ("old:never-running - -", [], []),
+        ("old:never-running old:never-restarting new:ready", [], []),
+        ("old:restoring old:restored new:ready", [], []),
         ("old:unready old:unready old:never-crashing", [2], [2]),
         ("new:unready new:unready old:never-crashing", [2], [2]),
         ("old:exiting old:exiting old:never-crashing", [2], [2]),
         ("old:never-crashing:foreign new:never-crashing -", [], []),
         # Members with a wrong probe may work, so they wait until the new template has stayed up.
-        ("old:never-running old:never-running old:never-running:terminating", [], []),
-        ("old:never-running old:never-running new:never-crashing", [], []),
-        ("old:never-running old:never-running new:never-starting", [], []),
-        ("old:never-running old:never-running new:never-running", [0, 1], [0, 1]),
+        ("old:never-probed-right old:never-probed-right old:ready:terminating", [], []),
+        ("old:never-probed-right old:never-probed-right new:never-crashing", [], []),
+        ("old:never-probed-right old:never-probed-right new:never-starting", [], []),
+        ("old:never-probed-right old:never-probed-right new:never-running", [0, 1], [0, 1]),
         # Members that have been ready go one at a time, in the order in which the controller needs them.
         ("old:exiting old:exiting old:exiting", [0], [2]),
         ("old:exiting-since-its-first-second old:exiting-since-its-first-second -", [0], []),
