@@ -58,13 +58,14 @@ def _warnings(before: dict[ObjectRef, Object], release: HelmRelease, task: StepT
         return
     records = list(map(record_of, revisions(release, task.kube)))
     for ref, old in changed.items():
+        where = _where_kept(ref, old, records, task.cluster)
         yield (
             f"helm has changed {', '.join(sorted(old))} in Secret {ref.namespace}/{ref.name}, and the "
-            f"volumes of release {release.name} may need the old value; {_where_kept(ref, old, records)}"
+            f"volumes of release {release.name} may need the old value; {where}"
         )
 
 
-def _where_kept(ref: ObjectRef, old: Object, records: Sequence[Object]) -> str:
+def _where_kept(ref: ObjectRef, old: Object, records: Sequence[Object], cluster: str) -> str:
     """Name the revision that has a Secret's *old* values. *records* are helm's, newest first."""
     with_old, with_older = [], []
     for record in records:
@@ -79,7 +80,8 @@ def _where_kept(ref: ObjectRef, old: Object, records: Sequence[Object]) -> str:
     command = f"helm get all {release['name']} --namespace {release['namespace']} --revision {with_old[0]}"
     # A password that is generated in every run has changed before, and the volume has the first.
     older = f", and revision {with_older[-1]} an earlier one" if with_older else ""
-    return f"revision {with_old[0]} still has it (`{command}`){older}"
+    access = f"with the kubeconfig from `praxis-forge cluster kubeconfig {cluster}`"
+    return f"revision {with_old[0]} still has it (`{command}`, {access}){older}"
 
 
 def _rendered_secrets(record: Object) -> dict[ObjectRef, Object]:
