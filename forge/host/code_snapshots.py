@@ -51,10 +51,11 @@ class Snapshot(BaseModel):
 
 @dataclass(frozen=True, slots=True)
 class Edit:
-    """A file that was changed, added or deleted."""
+    """A file that was changed, added or deleted. It counts as new unless a snapshot had it."""
 
     path: Path
     is_tracked: bool
+    is_new: bool
 
 
 def take_snapshot(repository: Path, key: bytes) -> Snapshot:
@@ -146,11 +147,12 @@ class RepositoryEdits:
             else:
                 candidates = present | self._names(folder, before or _Checkout())
             untracked = {*now.untracked, *(set(before.untracked if before else ()) - present)}
+            known = self._names(folder, before) if before else set()
             for name in sorted(candidates):
                 path = folder / name
                 is_ignored_now = name not in present and path.exists()
                 if not is_ignored_now and changed_at(path) > started_at:
-                    yield Edit(path, is_tracked=name not in untracked)
+                    yield Edit(path, is_tracked=name not in untracked, is_new=name not in known)
 
     def _names(self, folder: Path, checkout: _Checkout) -> set[str]:
         missing = {name for name, digest in checkout.changed.items() if not digest}

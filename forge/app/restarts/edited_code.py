@@ -24,10 +24,11 @@ from forge.app.restarts.service_code import (
     needs_a_guess,
 )
 from forge.host import git_files
-from forge.host.code_snapshots import RepositoryEdits, edited_among
+from forge.host.code_snapshots import Edit, RepositoryEdits, edited_among
 from forge.host.source_folders import SourceFolders, changed_at, is_in_a_database
-from forge.plan.restarts.command_files import FileRole
+from forge.plan.restarts.command_files import FileRole, is_named_like_an_output
 from forge.plan.restarts.source_files import (
+    is_config_file,
     is_source_file,
     is_written_by_programs,
     may_be_code,
@@ -116,9 +117,11 @@ def find_edited_code(
 def _may_write(
     role: FileRole | None, path: Path, started_at: float, command_began: float, *, is_tracked: bool
 ) -> bool:
-    """Return True if there is a sign that a program itself has changed a file that its command names."""
-    if role is None or is_source_file(path.name):
+    """Return True if a program itself may have changed a file. *role* is None unless its command names it."""
+    if is_source_file(path.name):
         return False
+    if role is None:
+        return not is_tracked
     if _is_rewritten_by_redis(path):
         return True
     if is_tracked:
@@ -159,8 +162,10 @@ class _GuessedCode:
         self._lab_files = lab_files
         self._not_shared: set[Path] = set()
         """The settings of known servers, and the outputs of all commands."""
+        self._named: set[Path] = set()
         for service in services:
             for path, role in named_files(service, lab.root).items():
+                self._named.add(path)
                 if is_known_server(service) or (role is FileRole.OUTPUT and not service.image):
                     self._not_shared.add(path)
         self._repository_of = cache(git_files.repository_of)
@@ -183,7 +188,7 @@ class _GuessedCode:
             if not git_files.is_ignored(path) or git_files.is_ignored(lab.root.resolve() / lab.config.name):
                 changed[path] = False
         for edit in repository.edits(service.name, started_at) if repository else ():
-            if edit.is_tracked or is_source_file(edit.path.name):
+            if edit.is_tracked or is_source_file(edit.path.name) or self._may_be_settings(edit):
                 changed[edit.path] = edit.is_tracked
         roles = named_files(service, lab.root)
         edits = {}
@@ -194,6 +199,12 @@ class _GuessedCode:
             if is_code and not is_as_started and not is_in_a_database(path, top) and _is_text(path):
                 edits[path] = is_tracked
         return edits
+
+    def _may_be_settings(self, edit: Edit) -> bool:
+        """Whether an untracked file may be settings that a program finds without an argument."""
+        path = edit.path
+        is_output = edit.is_new or is_named_like_an_output(path.name) or _is_rewritten_by_redis(path)
+        return is_config_file(path.name) and not is_output and path not in self._named
 
     def _is_code(self, path: Path, service: Service, role: FileRole | None, top: Path) -> bool:
         """Whether a service may have read a file. *role* is None unless its command names the file."""

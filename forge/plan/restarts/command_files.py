@@ -20,7 +20,7 @@ _OUTPUT_FLAG = re.compile(
 )
 _OUTPUT_NAME = re.compile(r"nodes.*\.conf|(.*[-_.])?state\.\w+")
 _SUGGESTS_SETTINGS = re.compile(r"conf|settings|^-c ")
-_SUGGESTS_DATA = re.compile(r"(data|store|db|cache)\b.*\.(ya?ml|toml)$|\.json$")
+_MAY_HOLD_DATA = (".json", ".yaml", ".yml", ".toml")
 
 
 class FileRole(Enum):
@@ -56,17 +56,21 @@ def scripts_of(line: str, folder: Path) -> set[Path]:
     return {*paths[:1], *(path for path in paths if is_source_file(path.name))}
 
 
+def is_named_like_an_output(name: str) -> bool:
+    return _OUTPUT_NAME.fullmatch(name) is not None
+
+
 def _role(before: str, name: str) -> FileRole:
     """Return the role of the file *name*, which follows the word *before*."""
     if before in (">", "tee"):
         return FileRole.OUTPUT
     if is_source_file(name):
         return FileRole.CODE
-    if _OUTPUT_FLAG.fullmatch(before) or _OUTPUT_NAME.fullmatch(name):
+    if _OUTPUT_FLAG.fullmatch(before) or is_named_like_an_output(name):
         return FileRole.OUTPUT
     if not (is_config_file(name) or name.endswith(".json")):
         return FileRole.UNKNOWN
     argument = f"{before} {name}" if before.startswith("-") else name
-    if _SUGGESTS_DATA.search(argument) and not _SUGGESTS_SETTINGS.search(argument):
+    if name.endswith(_MAY_HOLD_DATA) and not _SUGGESTS_SETTINGS.search(argument):
         return FileRole.SETTINGS_OR_DATA
     return FileRole.CODE

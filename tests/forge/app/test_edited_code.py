@@ -229,7 +229,9 @@ def test_outside_a_repository_only_named_files_are_checked(project):
     ("command", "name", "verdict"),
     [
         ("haproxy -f haproxy.cfg", "haproxy.cfg", "files"),
-        ("serve rules.yaml", "rules.yaml", "files"),
+        ("serve -c rules.yaml", "rules.yaml", "files"),
+        ("serve settings.toml", "settings.toml", "files"),
+        ("serve todos.yaml", "todos.yaml", "doubtful"),
         ("serve --config=app.json", "app.json", "files"),
         ("cd api && node --no-cache ./app.js", "api/app.js", "files"),
         ("uvicorn api.main:app", "api/main.py", "files"),
@@ -253,6 +255,14 @@ def test_an_untracked_file_that_the_command_names(project, has_git, command, nam
     project.edit(name)
     expected = EditedCode(**{verdict: {"app": [name]}} if verdict else {})
     assert replace(project.found(), unchecked={}) == expected
+
+
+def test_untracked_settings_that_no_command_names_get_a_warning(project):
+    names = ["settings.yaml", "nodes.conf", "haproxy.cfg", "dist/app.yaml"]
+    project.edit(*names, text="first")
+    project.start(web=WEB, balancer={"command": "haproxy -f haproxy.cfg", "restartOnChange": []})
+    project.edit(*names, "report.yaml")
+    assert project.found() == EditedCode(doubtful={"web": ["settings.yaml"]})
 
 
 def test_a_named_file_that_git_ignores_or_that_is_new_is_no_edit(project):
