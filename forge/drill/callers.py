@@ -57,6 +57,7 @@ def describe(
             Caller(
                 *pair,
                 had_connection=had_lasting_connection(name, target, graph, looks),
+                has_called_during=_has_called_during(name, target, graph, looks),
                 has_returned=is_back,
                 is_connected=any(
                     _activity(call, looks.later[-1]).open
@@ -107,6 +108,15 @@ def has_returned(caller: str, target: Target, graph: CallGraph, looks: Looks) ->
         if has_connected:
             returned.add(call.caller)
     return bool(returned) and cut_off <= returned
+
+
+def _has_called_during(caller: str, target: Target, graph: CallGraph, looks: Looks) -> bool:
+    # A pod's sockets show no refused attempt, so only the fault's own count tells that somebody has tried.
+    if target.part.is_workload:
+        return True
+    restored = looks.later[0]
+    calls = [call for call in _calls(caller, target, graph, restored) if call.callee == target.part.name]
+    return any(_activity(one, restored).packets > _activity(one, looks.after_reset).packets for one in calls)
 
 
 def _ages_of_new_connections(call: Call, looks: Looks) -> list[float]:

@@ -79,7 +79,7 @@ class TargetResult:
         outcome: `recovered`, `broken`, `skipped` or `not-judged`.
         refusals: How many refusals were made. The first finding ends them.
         recovered_after_s: The longest time for which requests kept failing after a restore.
-        has_hit: One of the refusals has reset or refused a connection.
+        affected: The callers whose connection one of the refusals has reset or refused.
     """
 
     target: Target
@@ -89,7 +89,7 @@ class TargetResult:
     findings: tuple[Finding, ...] = ()
     notes: tuple[str, ...] = ()
     pairs: tuple[PairResult, ...] = ()
-    has_hit: bool = False
+    affected: frozenset[str] = frozenset()
 
     @property
     def passes(self) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from forge.drill.outcomes import DrillResult, Finding, PairOutcome, PairResult, TargetResult
-from forge.drill.targets import NOT_CALLED, shown_name
+from forge.drill.targets import shown_name
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.wording import printable
 from forge.plan.faults.calls import HOST
@@ -104,7 +104,9 @@ def _closing_lists(result: DrillResult) -> Iterator[str]:
     untested = [(str(pair), pair.detail) for pair in pairs if pair.outcome is PairOutcome.NOT_TESTED]
     # An entry point or a worker is not meant to be called, and the pairs already speak for it.
     in_pairs = {pair.caller for pair in pairs} | {pair.dependency for pair in pairs}
-    untested += [one for one in result.untested.items() if one[1] != NOT_CALLED or one[0] not in in_pairs]
+    for name, reason in result.untested.items():
+        if result.graph.callers(name) or name in result.graph.unobserved or name not in in_pairs:
+            untested.append((name, reason))
     for cluster in result.clusters:
         command = f"praxis-forge fault partition WORKLOAD --peer {cluster}/api"
         untested.append((f"the API server of {cluster}", f"try `{command}`"))

@@ -12,8 +12,6 @@ from forge.fault_run.callers import MEMBER, CallGraph, Part
 from forge.plan.faults.calls import HOST
 from forge.plan.faults.records import FaultMode
 
-NOT_CALLED = "no other service called it"
-
 
 @dataclass(frozen=True, slots=True)
 class Target:
@@ -133,7 +131,7 @@ def choose_targets(
         elif why := graph.unobserved.get(kept[0].name):
             untested[service] = f"its callers could not be seen: {why}"
         else:
-            untested[service] = NOT_CALLED
+            untested[service] = "no other service called it"
     # Databases and brokers come first, because most recovery bugs are in their clients.
     targets.sort(key=lambda target: any(call.caller == target.part.name for call in graph.calls))
     return targets, untested

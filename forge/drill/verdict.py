@@ -6,7 +6,7 @@ away gets no verdict, and only one that was seen to come back has recovered.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from forge.drill.outcomes import Finding, PairOutcome, PairResult, TargetResult
@@ -26,6 +26,7 @@ class Caller:
     Attributes:
         dependency: The target's service, or another one to which the caller's traffic has stopped.
         had_connection: The caller has lost a lasting connection.
+        has_called_during: It tried to call during the refusal, or the runtime cannot see such attempts.
         has_returned: It has connected again. After a restart, this says whether it had done so before.
         is_connected: It has a connection to some replica of the dependency now.
         silence: How far its steady traffic has fallen, or an empty string.
@@ -37,6 +38,7 @@ class Caller:
     name: str
     dependency: str
     had_connection: bool = False
+    has_called_during: bool = False
     has_returned: bool = False
     is_connected: bool = False
     silence: str = ""
@@ -99,8 +101,10 @@ def why_no_verdict(seen: Round) -> str:
 
 def judge(so_far: TargetResult, seen: Round) -> TargetResult:
     """Return a target's result after one more refusal."""
-    has_hit = so_far.has_hit or seen.has_hit or seen.has_target_crashed
-    result = replace(so_far, has_hit=has_hit, pairs=_pairs(so_far, seen, has_hit=has_hit))
+    affected = set(so_far.affected)
+    if seen.has_hit or seen.has_target_crashed:
+        affected |= {one.name for one in seen.callers if one.had_connection or one.has_called_during}
+    result = replace(so_far, affected=frozenset(affected), pairs=_pairs(so_far, seen, affected))
     if why := why_no_verdict(seen):
         return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(why)
     if seen.damage:
@@ -120,13 +124,13 @@ def needs_another_refusal(seen: Round) -> bool:
     return any(caller.has_returned and not caller.silence for caller in seen.callers)
 
 
-def _pairs(so_far: TargetResult, seen: Round, *, has_hit: bool) -> tuple[PairResult, ...]:
+def _pairs(so_far: TargetResult, seen: Round, affected: Collection[str]) -> tuple[PairResult, ...]:
     dependency = so_far.target.part.service
     # A caller that stayed away has no connection left to lose, so a later refusal cannot clear it.
     pairs = {pair.key: pair for pair in so_far.doubts}
     recovered = {pair.caller for pair in so_far.pairs if pair.outcome is PairOutcome.RECOVERED}
     for caller in sorted(seen.callers, key=lambda one: one.dependency != dependency):
-        outcome, detail = _outcome(caller, seen, has_hit=has_hit)
+        outcome, detail = _outcome(caller, seen, affected)
         # A caller that moved to another replica in the first refusal has nothing to lose in the second.
         if outcome is PairOutcome.NOT_TESTED and caller.is_connected and caller.name in recovered:
             outcome, detail = PairOutcome.RECOVERED, ""
@@ -149,7 +153,7 @@ def _pairs(so_far: TargetResult, seen: Round, *, has_hit: bool) -> tuple[PairRes
     return tuple(pairs[key] for key in sorted(pairs))
 
 
-def _outcome(caller: Caller, seen: Round, *, has_hit: bool) -> tuple[PairOutcome, str]:
+def _outcome(caller: Caller, seen: Round, affected: Collection[str]) -> tuple[PairOutcome, str]:
     """Return the outcome of one pair, with its reason."""
     is_away = not caller.has_returned
     rules = (
@@ -162,7 +166,7 @@ def _outcome(caller: Caller, seen: Round, *, has_hit: bool) -> tuple[PairOutcome
         (seen.damage and not seen.is_cured, PairOutcome.NOT_JUDGED, "the system stayed broken"),
         (caller.silence, PairOutcome.WENT_QUIET, caller.silence),
         (is_away, PairOutcome.NOT_TESTED, "it did not call again"),
-        (not has_hit, PairOutcome.NOT_TESTED, "nobody called during the refusal"),
+        (caller.name not in affected, PairOutcome.NOT_TESTED, "it did not call during the refusal"),
     )
     for applies, outcome, reason in rules:
         if applies:

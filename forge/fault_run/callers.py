@@ -41,9 +41,13 @@ class Part:
     network_owner: str = ""
 
     @property
+    def is_workload(self) -> bool:
+        return "/" in self.name
+
+    @property
     def target(self) -> str:
         """The part's name as the target of a fault."""
-        return self.name if "/" in self.name else f"service/{self.name}"
+        return self.name if self.is_workload else f"service/{self.name}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -95,3 +95,10 @@ def test_only_a_regular_caller_without_a_lasting_connection_is_missed(regular, l
     assert [one.is_missed for one in describe(DB_1, GRAPH, seen, {}, regular) if one.name == "cron"] == [
         is_missed
     ]
+
+
+@pytest.mark.parametrize(("at_restore", "expected"), [(5, False), (6, True)])
+def test_only_an_attempt_after_the_reset_has_met_the_refusal(at_restore, expected):
+    seen = looks("cron>db-1", [1], [2], [5], [at_restore], [9])
+    (cron,) = (one for one in describe(DB_1, GRAPH, seen, {}, ()) if one.name == "cron")
+    assert cron.has_called_during == expected

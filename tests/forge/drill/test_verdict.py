@@ -55,6 +55,16 @@ def judged(*rounds):
             Round([QUIET_ELSEWHERE, WEB, AWAY]),
         ),
         row("a cron job does not call again", "recovered: recovered not-tested", Round([WEB, OCCASIONAL])),
+        row(
+            "a worker gets no work during the refusal",
+            "recovered: recovered not-tested",
+            Round([WEB, replace(OCCASIONAL, has_returned=True)]),
+        ),
+        row(
+            "it is refused, and calls again",
+            "recovered: recovered",
+            Round([replace(OCCASIONAL, has_called_during=True, has_returned=True)]),
+        ),
         row("nobody calls again", "skipped: not-tested", Round([OCCASIONAL])),
         row("nobody meets the refusal", "skipped: not-tested", Round([WEB], has_hit=False)),
         row("one refusal of two is met", "recovered: recovered", Round([WEB]), Round([WEB], has_hit=False)),
