@@ -111,8 +111,8 @@ def has_returned(caller: str, target: Target, graph: CallGraph, looks: Looks) ->
 
 
 def _has_called_during(caller: str, target: Target, graph: CallGraph, looks: Looks) -> bool:
-    # A pod's sockets show no refused attempt, so only the fault's own count tells that somebody has tried.
-    if target.part.is_workload:
+    # The fault counts the attempts too, and that count is exact for a lone caller. A pod's sockets show none.
+    if len(target.callers) == 1 or target.part.is_workload:
         return True
     restored = looks.later[0]
     calls = [call for call in _calls(caller, target, graph, restored) if call.callee == target.part.name]

@@ -26,7 +26,7 @@ class Caller:
     Attributes:
         dependency: The target's service, or another one to which the caller's traffic has stopped.
         had_connection: The caller has lost a lasting connection.
-        has_called_during: It tried to call during the refusal, or the runtime cannot see such attempts.
+        has_called_during: It tried to call during the refusal, or only `Round.has_hit` can tell.
         has_returned: It has connected again. After a restart, this says whether it had done so before.
         is_connected: It has a connection to some replica of the dependency now.
         silence: How far its steady traffic has fallen, or an empty string.
