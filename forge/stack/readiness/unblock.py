@@ -11,6 +11,7 @@ from contextlib import suppress
 
 from forge import delete
 from forge.errors import ForgeError, OperationFailed
+from forge.notes import WarningNote
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
@@ -76,7 +77,7 @@ class RolloutUnblocker:
             for pod in rollout.to_delete(self._crashing_before):
                 name = pod["metadata"]["name"]
                 if (ref.namespace, name, revision) not in self._deleted:
-                    progress(f"warning: deleting pod {name}, which blocks the rollout of {ref}")
+                    progress(WarningNote(f"deleting pod {name}, which blocks the rollout of {ref}"))
                     doomed.append(ObjectRef("v1", "Pod", ref.namespace, name, pod["metadata"]["uid"]))
             if doomed:
                 delete.broken_pods(doomed, kube, cancel)
