@@ -3,6 +3,7 @@
 An unready pod may be a working member of a store that only misses a peer, and its `emptyDir` goes with it. So
 Forge deletes only a pod that has never been ready, or one that was already crashing before the run. Even the
 former may be restoring or seeding its data, so it stays while it runs, unless the edit corrects its probe.
+A pod in which one container fails while another runs always stays, because the failing one may be a sidecar.
 """
 
 from __future__ import annotations
@@ -81,9 +82,12 @@ class StatefulRollout:
             # A member with a wrong probe may work. It stays while the edit could still turn out to be bad.
             may_delete_running = self._has_settled() and all(map(self._stays_up, self._new))
             broken = [pod for pod in never_ready if pod not in self.starting_old_pods()]
+            broken = [pod for pod in broken if not _runs_in_part(pod)]
             return [pod for pod in broken if may_delete_running or not _runs(pod)]
         pod = self._next_in_turn()
-        if pod is None or not self._was_crashing(pod, crashing_before) or not _keeps_exiting(pod):
+        if pod is None or _runs(pod) or not _keeps_exiting(pod):
+            return []
+        if not self._was_crashing(pod, crashing_before):
             return []
         return [pod] if self._has_settled() and all(map(self._works, self._new)) else []
 
@@ -94,7 +98,9 @@ class StatefulRollout:
         waiting = self.unready_old_pods()
         if self._is_parallel:
             return bool(waiting)
-        return any(_was_never_ready(pod) or self._was_crashing(pod, crashing_before) for pod in waiting[:1])
+        if not waiting or _runs_in_part(waiting[0]):
+            return False
+        return _was_never_ready(waiting[0]) or self._was_crashing(waiting[0], crashing_before)
 
     def has_broken_new_pod(self) -> bool:
         for pod in self.unready_new_pods():
@@ -188,6 +194,10 @@ def _runs(pod: Object) -> bool:
     status = pod["status"]
     containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
     return any(map(_is_running, containers))
+
+
+def _runs_in_part(pod: Object) -> bool:
+    return _runs(pod) and _has_failed_container(pod)
 
 
 def _has_begun(pod: Object) -> bool:

@@ -61,7 +61,10 @@ STATES |= {
     "failing-to-restore": beside(
         STATES["never-initialized"], "initContainerStatuses", STATES["never-crashing"]
     ),
-    "crashing-with-sidecar": beside(STATES["never-crashing"], "containerStatuses", STATES["never-running"]),
+    "never-whole": beside(STATES["never-crashing"], "containerStatuses", STATES["ready"]),
+    "never-pulled-whole": beside(STATES["never-pulled"], "containerStatuses", STATES["never-running"]),
+    "one-of-two-exiting": beside(STATES["exiting"], "containerStatuses", STATES["ready"]),
+    "both-exiting": beside(STATES["exiting"], "containerStatuses", STATES["exiting"]),
 }
 
 
@@ -100,7 +103,11 @@ def deleted(members, spec=ORDERED, before=None):
         ("old:never-crashing old:never-pulled old:never-scheduled", [0, 1, 2], [0, 1, 2]),
         ("old:never-probed-right - -", [0], []),
         ("old:restored-never-pulled - -", [0], [0]),
-        ("old:failing-to-restore old:crashing-with-sidecar new:ready", [0, 1], [0, 1]),
+        # The container that fails may be the sidecar of one that works.
+        ("old:failing-to-restore old:never-whole new:ready", [0], [0]),
+        ("old:never-pulled-whole new:ready new:ready", [], []),
+        ("old:one-of-two-exiting new:ready new:ready", [], []),
+        ("old:both-exiting new:ready new:ready", [0], [0]),
         # A member that runs may be seeding or restoring its data. A probe's new timing does not say otherwise.
         ("old:never-running - -", [], []),
         ("old:never-running old:never-restarting new:ready", [], []),
@@ -176,3 +183,12 @@ def test_no_pod_is_deleted_that_would_return_with_the_old_template(strategy, mem
 )
 def test_old_pods_are_not_blamed_while_a_new_one_is_broken(new_pod, is_broken):
     assert rollout(f"old:unready old:unready new:{new_pod}").has_broken_new_pod() == is_broken
+
+
+@pytest.mark.parametrize(
+    ("old_pod", "is_awaited"),
+    [("never-crashing", True), ("both-exiting", True), ("never-whole", False), ("one-of-two-exiting", False)],
+)
+def test_no_repair_is_awaited_for_a_pod_that_stays(old_pod, is_awaited):
+    members = f"old:{old_pod} - -"
+    assert rollout(members).awaits_repair(rollout(members, revision="old").crashing()) == is_awaited
