@@ -24,13 +24,14 @@ class Looks:
     Attributes:
         earlier: A sample from about a second before *before*.
         before: The last sample before the refusal.
-        after_reset: The first sample during the refusal.
+        after_reset, before_restore: The first and the last sample during the refusal.
         later: The samples since the restore. There is at least one.
     """
 
     earlier: Sample
     before: Sample
     after_reset: Sample
+    before_restore: Sample
     later: Sequence[Sample]
 
 
@@ -114,9 +115,9 @@ def _has_called_during(caller: str, target: Target, graph: CallGraph, looks: Loo
     # The fault counts the attempts too, and that count is exact for a lone caller. A pod's sockets show none.
     if len(target.callers) == 1 or target.part.is_workload:
         return True
-    restored = looks.later[0]
-    calls = [call for call in _calls(caller, target, graph, restored) if call.callee == target.part.name]
-    return any(_activity(one, restored).packets > _activity(one, looks.after_reset).packets for one in calls)
+    first, last = looks.after_reset, looks.before_restore
+    calls = [call for call in _calls(caller, target, graph, last) if call.callee == target.part.name]
+    return any(_activity(call, last).packets > _activity(call, first).packets for call in calls)
 
 
 def _ages_of_new_connections(call: Call, looks: Looks) -> list[float]:

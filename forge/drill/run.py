@@ -40,7 +40,7 @@ class _Refusal:
 
     Attributes:
         in_doubt: The callers that stayed away after an earlier refusal, and are not waited for again.
-        samples: Two samples from before the refusal, and then one from just after the reset.
+        samples: Two samples from before the refusal, and then two from its start and its end.
         returned_before_restart: For each service that was restarted, whether it had connected again by then.
     """
 
@@ -189,6 +189,7 @@ class Drill:
                 refusal.notes.append(f"no run of the command ended within the refusal's {longest_s:g} s")
                 break
             time.sleep(_POLL_S)
+        refusal.samples.append(self._meter.read())
         refusal.held_until = time.time()
 
     def _note_restore(self, refusal: _Refusal) -> None:
@@ -298,9 +299,9 @@ class Drill:
         return found
 
     def _looks(self, refusal: _Refusal) -> callers.Looks:
-        earlier, before, *during = refusal.samples
+        earlier, before, after_reset, before_restore = refusal.samples
         later = self._meter.since(refusal.restored_at)
-        return callers.Looks(earlier, before, during[0] if during else later[0], later)
+        return callers.Looks(earlier, before, after_reset, before_restore, later)
 
     def _logs(self, refusal: _Refusal) -> Mapping[str, ServiceLog]:
         return self._rounds.logs_since(refusal.began, refusal.restored_at, self._graph.parts)

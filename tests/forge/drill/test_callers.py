@@ -21,7 +21,7 @@ def looks(call, *samples):
     for index, (count, *ports) in enumerate(samples):
         activity = CallActivity(frozenset(ports), packets=count, connections=count)
         made.append(Sample(3 * index, CallSnapshot({Call(*call.split(">"), 80): activity})))
-    return Looks(*made[:3], made[3:])
+    return Looks(*made[:3], made[2], made[3:])
 
 
 @pytest.mark.parametrize(
@@ -68,7 +68,7 @@ def together(first, second):
     def both(one, other):
         return Sample(one.at, CallSnapshot({**one.snapshot.calls, **other.snapshot.calls}))
 
-    around = [(one.earlier, one.before, one.after_reset) for one in (first, second)]
+    around = [(one.earlier, one.before, one.after_reset, one.before_restore) for one in (first, second)]
     return Looks(*map(both, *around), list(map(both, first.later, second.later)))
 
 
@@ -97,8 +97,9 @@ def test_only_a_regular_caller_without_a_lasting_connection_is_missed(regular, l
     ]
 
 
-@pytest.mark.parametrize(("at_restore", "expected"), [(5, False), (6, True)])
-def test_only_an_attempt_after_the_reset_has_met_the_refusal(at_restore, expected):
-    seen = looks("cron>db-1", [1], [2], [5], [at_restore], [9])
+@pytest.mark.parametrize(("at_its_end", "expected"), [(5, False), (6, True)])
+def test_only_an_attempt_between_the_reset_and_the_restore_has_met_the_refusal(at_its_end, expected):
+    seen = looks("cron>db-1", [1], [2], [5], [at_its_end], [9])
+    seen = replace(seen, before_restore=seen.later[0], later=seen.later[1:])
     (cron,) = (one for one in describe(DB_1, GRAPH, seen, {}, ()) if one.name == "cron")
     assert cron.has_called_during == expected
