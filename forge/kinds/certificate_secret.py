@@ -13,6 +13,7 @@ from typing import Final
 
 from forge import delete
 from forge.errors import NotOurs, OperationFailed, UsageError
+from forge.notes import WarningNote
 from forge.plan.certificates import destination_conflicts
 from forge.plan.data_safety.ownership import ENVIRONMENT_ID
 from forge.plan.facts import RuntimeFacts
@@ -209,12 +210,16 @@ def remove(observed: Observed, context: ApplyContext) -> None:
         left = kube.namespace_contents(namespace)
     except OperationFailed as error:
         context.progress(
-            f"keeping namespace {namespace}: cannot list its contents ({error.why or error.what})"
+            WarningNote(
+                f"keeping namespace {namespace}: cannot list its contents ({error.why or error.what})"
+            )
         )
         return
     if left:
         more = f" and {len(left) - 1} more" if len(left) > 1 else ""
-        context.progress(f"keeping namespace {namespace}: it contains {left[0].kind} {left[0].name}{more}")
+        context.progress(
+            WarningNote(f"keeping namespace {namespace}: it contains {left[0].kind} {left[0].name}{more}")
+        )
         return
     it = ObjectRef("v1", "Namespace", "", namespace, str(found["metadata"]["uid"]))
     delete.empty_namespace(it, cluster, context)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from forge.notes import WarningNote
 from forge.plan.reports.run import UNCHANGED, VERBOSE_ONLY, ActionEvent, ActionEventType
 from forge.plan.values import Key, Verb
 
@@ -16,7 +17,7 @@ _ENDS = (ActionEventType.DONE, ActionEventType.FAILED, ActionEventType.STOPPED, 
 
 
 def is_warning(event: ActionEvent) -> bool:
-    return event.text.startswith(("keeping", "warning"))
+    return isinstance(event.text, WarningNote)
 
 
 @dataclass(slots=True)

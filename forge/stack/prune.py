@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from forge import delete
+from forge.notes import WarningNote
 from forge.plan.data_safety.ownership import APPLIED_BY, annotation, is_owned
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
@@ -130,7 +131,7 @@ def _delete(refs: Collection[ObjectRef], cluster: str, context: ApplyContext) ->
         is_namespace = ref.identity[:2] == ("", "Namespace")
         theirs = others_in(ref.name, kube, context.owner) if is_namespace else None
         if theirs:
-            context.progress(f"keeping {ref}: another lab has {theirs[0]} in it")
+            context.progress(WarningNote(f"keeping {ref}: another lab has {theirs[0]} in it"))
             kube.patch(*ref.address, without_forge_marks(context.owner))
         else:
             doomed.append(ref)

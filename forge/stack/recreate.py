@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from forge import delete
 from forge.errors import ForgeError
+from forge.notes import WarningNote
 from forge.plan.objects import ObjectRef
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ def delete_for_recreation(task: StepTask, ref: ObjectRef) -> bool:
     if not task.recreate:
         return False
     if not is_recreatable(ref):
-        task.context.progress(f"keeping {ref}: to recreate it, delete it yourself")
+        task.context.progress(WarningNote(f"keeping {ref}: to recreate it, delete it yourself"))
         return False
     task.context.progress(f"recreating {ref}")
     delete.known_objects([ref], task.cluster, task.context, task.deadline)

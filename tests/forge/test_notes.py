@@ -2,6 +2,7 @@
 
 import copy
 import logging
+import re
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,7 @@ def test_no_module_writes_or_tests_the_prefix_itself():
     found = []
     for file in Path(forge.__file__).parent.rglob("*.py"):
         text = file.read_text("utf-8")
-        if '"warning: ' in text or 'startswith("warning' in text:
+        if '"warning: ' in text or re.search(r'startswith\(.*"warning', text):
             found.append(file.name)
     assert found == ["notes.py"]
 

@@ -15,6 +15,7 @@ from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.secrets import add_cluster_secrets, add_service_values, captured_secrets, local_secrets
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.host.files import LabFiles
+from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Progress
 from forge.plan.reports.run import UNCHANGED
 from forge.plan.values import Action, Condition, Key
@@ -55,6 +56,8 @@ class RunMasking:
 
     def text(self, text: str) -> str:
         """Return a line of progress with its secrets masked, cut to at most 400 characters."""
+        if isinstance(text, WarningNote):
+            return WarningNote(self.text(text.message))
         self.secrets()
         return text if text == UNCHANGED else self._redactor.text(text)[:_MAX_PROGRESS]
 

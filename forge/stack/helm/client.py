@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from forge import delete
 from forge.errors import ToolMissing
+from forge.notes import WarningNote
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
@@ -64,7 +65,9 @@ def uninstall(release: HelmRelease, cluster: str, context: ApplyContext) -> None
     release = replace(release, namespace=release.namespace or kube.namespace)
     where = f"{release.namespace}/{release.name}"
     if lab := other_lab(release, kube, context.owner):
-        context.progress(f"keeping helm release {where}: it now belongs to lab {lab.environment}")
+        context.progress(
+            WarningNote(f"keeping helm release {where}: it now belongs to lab {lab.environment}")
+        )
         return
     if context.tools.find("helm") is None:
         raise _no_helm(where, cluster)

@@ -71,7 +71,9 @@ class RolloutUnblocker:
                 name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
                 if uid not in self._kept:
                     self._kept.add(uid)
-                    progress(f"keeping pod {name} of {ref} while it starts; delete it if it is stuck")
+                    progress(
+                        WarningNote(f"keeping pod {name} of {ref} while it starts; delete it if it is stuck")
+                    )
             revision = rollout.revision
             doomed = []
             for pod in rollout.to_delete(self._crashing_before):

@@ -2,6 +2,7 @@
 
 import pytest
 
+from forge.notes import WarningNote
 from forge.plan.reports.run import VERBOSE_ONLY, ActionEvent, ActionEventType
 from forge.plan.values import Key, Verb
 from forge.render.progress_log import ProgressLog
@@ -29,7 +30,7 @@ def test_a_long_wait_is_shown_and_seldom_repeated():
     ("key", "verb", "text", "is_shown"),
     [
         ("step/a/b/01-exec", Verb.CREATE, "a script's output", True),
-        ("step/a/b/01-helm", Verb.CREATE, "warning: the CRDs are not updated", True),
+        ("step/a/b/01-helm", Verb.CREATE, WarningNote("the CRDs are not updated"), True),
         ("step/a/b/01-helm", Verb.UPDATE, VERBOSE_ONLY + "NOTES:", False),
         ("cluster/a", Verb.CREATE, "trying again without the cached node image", True),
     ],

@@ -6,6 +6,7 @@ import pytest
 
 from forge.app.reconcile.masking import RunMasking
 from forge.errors import OperationFailed, Unhealthy
+from forge.notes import WarningNote
 from forge.plan.values import Key, Recorded, RecordPhase, StepOutput
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
@@ -73,3 +74,9 @@ def test_a_pods_log_is_masked_with_its_clusters_secrets(run):
     error = Unhealthy("FG0782", "it has crashed", detail=(QUOTE,))
     masking.mask_error(STEP, error)
     assert error.detail == ("login ***",)
+
+
+def test_a_masked_warning_is_still_a_warning(run):
+    *_, masking = run
+    (password,) = masking.secrets().texts(only_secret=True)
+    assert masking.text(WarningNote(f"login {password}")).message == "login ***"
