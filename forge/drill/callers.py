@@ -10,10 +10,9 @@ from forge.drill.steady import Flow, Sample
 from forge.drill.targets import Pairs, Target
 from forge.drill.verdict import Caller
 from forge.fault_run.callers import CallGraph
-from forge.plan.faults.calls import Call, CallActivity
+from forge.plan.faults.calls import HOST, Call, CallActivity
 
 _LASTING_S = 5.0
-"""How long a connection must stay open if a short one could be a health check or the drill's own request."""
 _STOPPED = "it called throughout the baseline, and has not called since"
 
 
@@ -89,7 +88,7 @@ def has_returned(caller: str, target: Target, graph: CallGraph, looks: Looks) ->
     """Whether the caller has connected to the target since the restore, or to a replica since the reset.
 
     One replica of a server is enough, because a balancer may leave the others idle. But each replica of a
-    worker, which listens on no port, must replace a lasting connection with another lasting one.
+    worker, which listens on no port, must replace its lasting connection.
     """
     last = looks.later[-1]
     calls = list(_calls(caller, target, graph, last))
@@ -102,10 +101,12 @@ def has_returned(caller: str, target: Target, graph: CallGraph, looks: Looks) ->
         # An attempt during the refusal is no return, and some runtimes count those too.
         start = looks.later[0] if is_refused else looks.after_reset
         has_connected = bool(ages) or _activity(call, last).connections > _activity(call, start).connections
-        if call.caller in workers:
+        if call.caller in workers and is_refused and _activity(call, looks.before).open:
+            cut_off.add(call.caller)
+        # A short connection may be the worker's health check, or from this machine the drill's own request.
+        part = graph.parts.get(call.caller)
+        if call.caller == HOST or (call.caller in workers and part is not None and part.runs_checks):
             has_connected = max(ages, default=0.0) >= _LASTING_S
-            if is_refused and _activity(call, looks.before).open:
-                cut_off.add(call.caller)
         if has_connected:
             returned.add(call.caller)
     return bool(returned) and cut_off <= returned

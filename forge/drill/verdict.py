@@ -165,6 +165,7 @@ def _outcome(caller: Caller, seen: Round, affected: Collection[str]) -> tuple[Pa
         (caller.stays_away, PairOutcome.DID_NOT_RECONNECT, ""),
         (seen.damage and not seen.is_cured, PairOutcome.NOT_JUDGED, "the system stayed broken"),
         (caller.silence, PairOutcome.WENT_QUIET, caller.silence),
+        (is_away and caller.is_connected, PairOutcome.NOT_TESTED, "it uses another replica; drill that one"),
         (is_away, PairOutcome.NOT_TESTED, "it did not call again"),
         (caller.name not in affected, PairOutcome.NOT_TESTED, "it did not call during the refusal"),
     )

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 from functools import partial
 
 from forge.api.runner import OnEvent
 from forge.app.attach.checks import reject_running_jobs, require_working
 from forge.app.attach.lookup import commands, mentioned_names
 from forge.app.attach.restart import restart_containers
+from forge.fault_run.callers import Part
 from forge.fault_run.reset import LabFacts, LabSurvey, ResetMethod
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.survey import data_in_memory
@@ -54,6 +56,10 @@ class AttachedRounds(Rounds):
         containers = self.located.required_attachment().containers
         counts = Counter(one.service for one in containers)
         return {one.name: lab_name(one.service) for one in containers if counts[one.service] > 1}
+
+    def parts(self) -> list[Part]:
+        checked = {one.name for one in self.located.required_attachment().containers if one.has_health_check}
+        return [replace(part, runs_checks=True) if part.name in checked else part for part in super().parts()]
 
     def _restart_services(self, names: Sequence[str]) -> Collection[str]:
         self.lab.note(f"the {self.command} restarts {', '.join(names)}")

@@ -27,6 +27,7 @@ class Part:
         why_no_restart: Why Forge never restarts it, such as data in a tmpfs. Empty if it may.
         depends_on: The services that it is declared to need.
         network_owner: For a sidecar, the service whose network it uses. Its calls count as that service's.
+        runs_checks: Its health check runs a command, whose connections look like the service's own.
     """
 
     name: str
@@ -39,6 +40,7 @@ class Part:
     why_no_restart: str = ""
     depends_on: tuple[str, ...] = ()
     network_owner: str = ""
+    runs_checks: bool = False
 
     @property
     def is_workload(self) -> bool:

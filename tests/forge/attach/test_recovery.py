@@ -97,7 +97,9 @@ def test_without_permission_a_drill_restarts_nothing_and_its_advice_works(attach
 
 
 def test_an_idle_subscriber_that_stays_away_gives_no_verdict_and_is_not_restarted(attached):
-    with attached(web=web(), deaf=service(SUBSCRIBER, "keeps")) as project:
+    ping = "import socket; socket.create_connection(('store', 7000))"
+    check = {"test": ["CMD", "python3", "-c", ping], "interval": "2s"}
+    with attached(web=web(), deaf=service(SUBSCRIBER, "keeps", healthcheck=check)) as project:
         before = started(project, "deaf")
         output, _ = drill(project, URL, "--recovery=8s", "--restart", check=6)
         assert pairs(project) == {"deaf": "did-not-reconnect", "web": "recovered"}

@@ -8,10 +8,13 @@ from forge.drill.callers import Looks, describe, had_lasting_connection, has_ret
 from forge.drill.steady import Sample
 from forge.drill.targets import choose_targets
 from forge.plan.faults.calls import HOST, Call, CallActivity, CallSnapshot
-from tests.forge.fault_run.graphs import graph
+from tests.forge.fault_run.graphs import graph, part
 
 CALLS = f"web-1>db-1 web-2>db-1 web-1>db-2 cron>db-1 worker-1>db-1 worker-2>db-1 {HOST}>db-1"
-GRAPH = replace(graph(CALLS, short=["cron>db-1"]), listeners=frozenset({"web-1", "web-2"}))
+GRAPH = replace(
+    graph(CALLS, part("worker-1", runs_checks=True), short=["cron>db-1"]),
+    listeners=frozenset({"web-1", "web-2"}),
+)
 (DB_1,), _ = choose_targets(GRAPH, ["db"], [])
 
 
@@ -54,6 +57,7 @@ def test_a_lasting_connection(call, earlier, before, expected):
         ),
         pytest.param("cron>db-1", [[1], [1], [2]], True, id="a worker that never keeps a connection"),
         pytest.param("worker-1>db-1", [[1], [1], [2, 2], [3]], False, id="a dead worker's health check"),
+        pytest.param("worker-2>db-1", [[1], [1], [2, 2], [3]], True, id="a job of a worker without one"),
         pytest.param("worker-1>db-1", [[1], [2, 2], [2, 2], [2, 2]], True, id="a worker that is back"),
         pytest.param(f"{HOST}>db-1", [[1], [2, 2], [3, 3], [4, 4]], False, id="the drill's own requests"),
         pytest.param(f"{HOST}>db-1", [[1], [2, 2], [2, 2], [2, 2]], True, id="a program on this machine"),

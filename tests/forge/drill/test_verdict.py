@@ -152,6 +152,11 @@ def test_a_second_refusal_needs_a_caller_to_refuse(seen, expected):
     assert needs_another_refusal(seen) == expected
 
 
+def test_a_caller_of_another_replica_is_said_to_be_there():
+    (pair,) = judged(Round([replace(OCCASIONAL, is_connected=True)])).pairs
+    assert (pair.outcome, "another replica" in pair.detail) == ("not-tested", True)
+
+
 def test_the_slowest_recovery_is_reported():
     assert judged(Round([WEB], failed_for_s=7), Round([WEB], failed_for_s=2)).recovered_after_s == 7
 
