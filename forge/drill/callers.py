@@ -88,11 +88,12 @@ def has_returned(caller: str, target: Target, graph: CallGraph, looks: Looks) ->
     """Whether the caller has connected to the target since the restore, or to a replica since the reset.
 
     One replica of a server is enough, because a balancer may leave the others idle. But each replica of a
-    worker, which listens on no port, must replace its lasting connection.
+    worker, which nobody calls, must replace its lasting connection.
     """
     last = looks.later[-1]
     calls = list(_calls(caller, target, graph, last))
-    workers = {call.caller for call in calls if call in graph.lasting and call.caller not in graph.listeners}
+    is_server = any(graph.service_of(call.callee) == caller for call in looks.before.snapshot.calls)
+    workers = set() if is_server else {call.caller for call in calls if call in graph.lasting}
     cut_off = set()
     returned = set()
     for call in calls:

@@ -11,10 +11,8 @@ from forge.plan.faults.calls import HOST, Call, CallActivity, CallSnapshot
 from tests.forge.fault_run.graphs import graph, part
 
 CALLS = f"web-1>db-1 web-2>db-1 web-1>db-2 cron>db-1 worker-1>db-1 worker-2>db-1 {HOST}>db-1"
-GRAPH = replace(
-    graph(CALLS, part("worker-1", runs_checks=True), short=["cron>db-1"]),
-    listeners=frozenset({"web-1", "web-2"}),
-)
+GRAPH = graph(CALLS, part("worker-1", runs_checks=True), part("web-1", runs_checks=True), short=["cron>db-1"])
+REQUESTS = Call(HOST, "web-1", 80)
 (DB_1,), _ = choose_targets(GRAPH, ["db"], [])
 
 
@@ -23,7 +21,9 @@ def looks(call, *samples):
     made = []
     for index, (count, *ports) in enumerate(samples):
         activity = CallActivity(frozenset(ports), packets=count, connections=count)
-        made.append(Sample(3 * index, CallSnapshot({Call(*call.split(">"), 80): activity})))
+        made.append(
+            Sample(3 * index, CallSnapshot({Call(*call.split(">"), 80): activity, REQUESTS: CallActivity()}))
+        )
     return Looks(*made[:3], made[2], made[3:])
 
 
