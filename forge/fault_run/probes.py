@@ -28,7 +28,7 @@ _THIS_MACHINE = ("127.0.0.1", "localhost", "::1")
 _HINTS = {
     "CERTIFICATE_VERIFY_FAILED": "to accept a certificate that this machine does not trust, pass -k",
     r"status 40[137]\b": "the page needs credentials; pass a header, as in -H @headers.txt",
-    r"status 429\b": "the server limits its requests; pass a lower --rate",
+    r"status 429\b|could not keep up": "pass a lower --rate",
     "a redirect leads away": "request the page to which it leads, or use --command",
     "(?i)timed out|timeout": "a slow page needs a lower --rate, or a longer --request-timeout",
 }

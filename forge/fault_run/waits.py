@@ -140,9 +140,10 @@ class Judge:
         """
         began = self._sender.resume()
         (wait or hold)(seconds)
-        self._sender.pause()
+        # The requests go on meanwhile, because a pause would count against their rate.
         self.ailments()
         self._lab.expect_crash(*self.periodic)
+        self._sender.pause()
         baseline = recording_since(self._traffic, began)
         if self.timing.is_serial:
             problem = next((verdicts.cause(one, self.mask) for one in _failures(baseline.requests)), "")

@@ -302,6 +302,12 @@ def test_a_cron_job_may_be_down_between_its_runs_unless_one_fails(lab, later_cod
     assert outcomes(swept(lab, [B], [Effect(status=between_runs(later_code))])) == expected
 
 
+def test_a_slow_status_does_not_lower_the_rate_of_the_baseline(lab):
+    status = lab.status
+    lab.status = lambda: lab.traffic.sleep(3) or status()
+    assert outcomes(swept(lab, [B], [HARMLESS])) == "unaffected"
+
+
 def test_a_failed_api_call_costs_one_row(lab):
     lab.survey = NEVER_RESET
     no_answer = Effect(refusal=OperationFailed("FG0707", "the API server does not answer"))
