@@ -205,7 +205,9 @@ async def test_a_rejected_configuration_is_retried_when_its_missing_file_appears
         new = file.with_name(".new")
         new.write_bytes(content)
         new.replace(file)
-        await soon(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
+        # A configuration that names a new file is applied twice in quick succession, so no count is awaited.
+        await soon(lambda: not made.reloader.is_rejected(), "applied")
+        assert made.process.metrics.reloads.value("applied") >= 1
         assert made.reloader.rejections == 1
 
 
