@@ -19,19 +19,25 @@ def publish_across(lab, fault, server, stream_on):
     return writes, asyncio.run(stream.read())
 
 
+def assert_power_losses_lose_nothing(lab, server, stream_on, cuts):
+    # Other programs make the kernel write its cache to the disk too, as when a container stops.
+    # A cut just after that loses nothing, by luck.
+    for _ in range(cuts):
+        writes, found = publish_across(lab, lab.fault.power_loss, server, stream_on)
+        writes.assert_no_lost_writes(found)
+
+
 def test_a_kill_loses_nothing(lab, stream_on):
     writes, found = publish_across(lab, lab.fault.kill, "sync-default", stream_on)
     writes.assert_no_lost_writes(found)
 
 
 def test_a_power_loss_loses_acknowledged_writes(lab, stream_on):
-    writes, found = publish_across(lab, lab.fault.power_loss, "sync-default", stream_on)
     with pytest.raises(AssertionError, match="acknowledged writes were lost"):
-        writes.assert_no_lost_writes(found)
+        assert_power_losses_lose_nothing(lab, "sync-default", stream_on, cuts=10)
     rmtree("forge-report/lost-writes", ignore_errors=True)
     lab.save_report("forge-report/lost-writes")
 
 
 def test_syncing_always_loses_none(lab, stream_on):
-    writes, found = publish_across(lab, lab.fault.power_loss, "sync-always", stream_on)
-    writes.assert_no_lost_writes(found)
+    assert_power_losses_lose_nothing(lab, "sync-always", stream_on, cuts=3)

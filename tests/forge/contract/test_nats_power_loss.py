@@ -56,7 +56,8 @@ def timeline_of_a_run(folder, env):
     _, cases = user_pytest.run_pytest(Forge(folder, env, timeout_s=600))
     assert len(cases) == 3
     report = folder / "forge-report" / "lost-writes"
-    *writes, last_read = json.loads((report / "history-1.json").read_text())
+    cuts = len(list(report.glob("history-*.json")))
+    *writes, last_read = json.loads((report / f"history-{cuts}.json").read_text())
     assert {entry["value"] for entry in writes if entry["type"] == "ok"} - set(last_read["value"])
     assert processes_left(folder) == {}
     return (report / "timeline.html").read_text()
