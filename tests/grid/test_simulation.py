@@ -187,7 +187,7 @@ class Simulation:
         self.healthy = not self.healthy
 
 
-async def simulate(seed, share, folder, monkeypatch):
+async def simulate(seed, folder, monkeypatch):
     now, epoch, rng = asyncio.get_running_loop().time, time.time(), random.Random(seed)
     monkeypatch.setattr(main, "time", SimpleNamespace(monotonic=now, time=lambda: epoch + now()))
     monkeypatch.setattr(reconcile_loop, "time", SimpleNamespace(perf_counter=now, thread_time=now))
@@ -204,7 +204,7 @@ async def simulate(seed, share, folder, monkeypatch):
         await grid.start(folder, stack)
         overlays = grid.sites[CONTROL].kube.overlays
         await asyncio.sleep(SETTLE_S)
-        for fault, name in rng.sample(faults, len(faults))[share]:
+        for fault, name in rng.sample(faults, len(faults)):
             del overlays[:-1]
             await fault(grid.sites[name])
             await asyncio.sleep(SETTLE_S + rng.random() * 10)
@@ -214,13 +214,7 @@ async def simulate(seed, share, folder, monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("seed", "share"),
-    [
-        pytest.param(0, slice(3), id="a sample"),
-        *(pytest.param(n, slice(None), id=str(n), marks=pytest.mark.long) for n in some_of(range(20))),
-    ],
-)
-def test_healthy_providers_stay_open_and_edits_arrive(seed, share, tmp_path, monkeypatch):
+@pytest.mark.parametrize("seed", some_of(range(20)))
+def test_healthy_providers_stay_open_and_edits_arrive(seed, tmp_path, monkeypatch):
     with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
-        runner.run(simulate(seed, share, tmp_path, monkeypatch))
+        runner.run(simulate(seed, tmp_path, monkeypatch))

@@ -15,11 +15,18 @@ SITUATIONS = {
     *("busy", "failing", "down", "probe", "paid", "second attempt"),
     *("sent after a reload", "refused after a revocation", "refused at shutdown"),
 }
+SAMPLES = {World: 14, FreezingWorld: 4, FullWorld: 12}
+"""How many of each world's first seeds are played in one test, which also checks what they covered."""
+
+
+def further_seeds():
+    for kind, played in SAMPLES.items():
+        yield from ((seed, kind) for seed in some_of(range(played, 300)))
 
 
 def test_the_promises_hold_in_every_situation(tmp_path_factory):
     seen = Counter()
-    for seed in range(14):
+    for seed in range(SAMPLES[World]):
         rules = play(seed, tmp_path_factory.mktemp("world"))
         assert rules.broken == {}, f"seed {seed}"
         seen += rules.seen
@@ -28,7 +35,7 @@ def test_the_promises_hold_in_every_situation(tmp_path_factory):
 
 def test_the_promises_hold_while_servers_freeze(tmp_path_factory):
     seen = Counter()
-    for seed in range(4):
+    for seed in range(SAMPLES[FreezingWorld]):
         rules = play(seed, tmp_path_factory.mktemp("world"), FreezingWorld)
         assert rules.broken == {}, f"seed {seed}"
         seen += rules.seen
@@ -41,7 +48,7 @@ def test_the_promises_hold_while_servers_freeze(tmp_path_factory):
 @pytest.mark.long
 def test_the_promises_hold_in_the_full_form(tmp_path_factory):
     seen = Counter()
-    for seed in range(12):
+    for seed in range(SAMPLES[FullWorld]):
         rules = play(seed, tmp_path_factory.mktemp("world"), FullWorld)
         assert rules.broken == {}, f"seed {seed}"
         seen += rules.seen
@@ -49,8 +56,7 @@ def test_the_promises_hold_in_the_full_form(tmp_path_factory):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", [World, FullWorld, FreezingWorld])
-@pytest.mark.parametrize("seed", some_of(range(12, 300)))
+@pytest.mark.parametrize(("seed", "kind"), list(further_seeds()))
 def test_the_promises_hold_for_many_seeds(seed, kind, tmp_path):
     assert play(seed, tmp_path, kind).broken == {}
 
