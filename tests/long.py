@@ -3,7 +3,7 @@
     python -m tests.long PART... [-- PYTEST_ARGUMENT...]
 
 `long` stands for all parts that need no root, and `real-long` for the others. Split a part that takes more
-than 30 minutes on two cores.
+than 30 minutes on two cores, and merge one that takes less than five.
 """
 
 import json
@@ -27,20 +27,22 @@ class Part:
     Attributes:
         workers: How many modules run at a time.
         installers: The modules that install what only this part needs.
+        also: Tests with other markers that run afterwards, because they are too few for a part of their own.
     """
 
     markers: str
     paths: str
     workers: int = 1
     installers: tuple[str, ...] = ()
+    also: "Part | None" = None
 
 
+INTERPRETED = Part(f"not long and not {REAL}", "tests/edge", 4)
+RANDOM_PROPERTIES = Part(f"hypothesis and not long and not {REAL}", "tests", 2)
 LONG = {
-    "gateway": Part(EMBEDDED, "tests/edge", 3),
+    "gateway": Part(EMBEDDED, "tests/edge", 3, also=INTERPRETED),
     "gateway-load": Part(EMBEDDED, "tests/edge/proof tests/edge/wire", 3),
-    "interpreted": Part(f"not long and not {REAL}", "tests/edge", 4),
-    "properties": Part(f"hypothesis and not long and not {REAL}", "tests", 2),
-    "grid": Part(EMBEDDED, "tests/grid", 3),
+    "grid": Part(EMBEDDED, "tests/grid", 3, also=RANDOM_PROPERTIES),
     "scenarios": Part(EMBEDDED, "tests/e2e", 2),
     "sabotage": Part(EMBEDDED, "tests/e2e/test_sabotage.py"),
     "fleet": Part(EMBEDDED, "tests/e2e/test_grid_fleet.py"),
@@ -68,7 +70,6 @@ REAL_LONG = {
     ),
     "kind-etcd": Part(KIND, "tests/forge/labs/clusters/test_etcd_regions_kind.py"),
     "kind-driver": Part(KIND, "tests/forge/host"),
-    "kind-sweeps": Part(KIND, "tests/forge/sweep tests/forge/drill tests/forge/fault_run"),
     "kind-images": Part(
         KIND, "tests/forge/labs/images/test_edit_loop.py tests/forge/labs/images/test_node_images.py"
     ),
@@ -78,8 +79,7 @@ REAL_LONG = {
     "kind-nodes": Part(KIND, "tests/real/test_node_faults.py tests/real/plain_kind/test_nodes.py"),
     "kind-guides": Part(KIND, "tests/real"),
     "kind-releases": Part(KIND, "tests"),
-    "netem": Part(KIND, "tests/real/test_netem.py", installers=QEMU),
-    "kernel": Part(KIND, "tests/real/test_stock_kernel.py", installers=QEMU),
+    "kernel": Part(KIND, "tests/real/test_netem.py tests/real/test_stock_kernel.py", installers=QEMU),
     "kernel-kind": Part(KIND, "tests/real/test_stock_kernel_kind.py", installers=QEMU),
     "readme": Part("long", "tests/real/walk_readme.py"),
 }
@@ -99,6 +99,7 @@ def selection(part):
 
 
 def run(part, arguments):
+    """Run all of a part's tests, and return the first exit code that is not 0."""
     for module in part.installers:
         subprocess.run([sys.executable, "-m", module], check=True)
     command = [sys.executable, "-m", "tests.run", *selection(part)]
@@ -110,7 +111,9 @@ def run(part, arguments):
         environ["PRAXIS_TEST_SKIPS"] = "fail"
     else:
         command.append("--hypothesis-profile=random")
-    return subprocess.run([*command, *arguments], env=environ, check=False).returncode
+    code = subprocess.run([*command, *arguments], env=environ, check=False).returncode
+    further_code = run(part.also, arguments) if part.also else 0
+    return code or further_code
 
 
 def matrix():

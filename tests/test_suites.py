@@ -9,8 +9,9 @@ import tomllib
 
 import pytest
 
+from tests import long as long_parts
 from tests.kit.guides import ROOT
-from tests.long import PARTS, selection
+from tests.long import PARTS, Part, selection
 from tests.plugins import spread
 
 pytestmark = pytest.mark.needs("make")
@@ -95,3 +96,28 @@ def test_a_bare_pytest_selects_the_quick_tests(tmp_path, arguments, passed):
     argv = [sys.executable, "-m", "pytest", "-p", "tests.plugins.marked_modules", *arguments]
     env = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     assert f" {passed} passed" in subprocess.check_output(argv, cwd=tmp_path, env=env, text=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("first", "second", "code"), [(True, True, 0), (False, True, 1), (True, False, 1)], ids=str
+)
+def test_a_long_part_runs_both_of_its_selections_and_fails_with_either(
+    tmp_path, monkeypatch, first, second, code
+):
+    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers =\n  first\n  second\n")
+    toys = ["import pathlib, pytest"]
+    for name, passes in (("first", first), ("second", second)):
+        toys.append(
+            f"@pytest.mark.{name}\ndef test_{name}(): pathlib.Path('{name}').touch(); assert {passes}"
+        )
+    (tmp_path / "test_toy.py").write_text("\n".join(toys))
+    (tmp_path / "conftest.py").write_text(
+        "import hypothesis\nhypothesis.settings.register_profile('random')\n"
+    )
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    monkeypatch.setenv("PRAXIS_TEST_RETRY", "0")
+    assert long_parts.run(Part("first", ".", also=Part("second", ".")), []) == code
+    assert (tmp_path / "first").exists()
+    assert (tmp_path / "second").exists()
