@@ -1,1 +1,1 @@
-"""Load balancing among equal servers, and the queue for when all of them are full."""
+"""Choosing among equal servers by load and by cached prompts, and the queue for when all are full."""
