@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import secrets
 import socket
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
@@ -132,10 +133,14 @@ def test_watch_applies_saved_files_and_survives_a_mistake(forge):
         save("app.env", "WORD=two\n")
         assert ask(endpoint)["WORD"] == "two"
         (forge.folder / "app/.echo.py.swp").touch()
+        saved_at = time.monotonic()
         output = save("app/echo.py", PROGRAM.replace('"version": 1', '"version": 2'))
+        *reminders, result = output.splitlines()
+        # Only an edit that takes over six seconds prints more than its result.
+        assert not reminders or time.monotonic() - saved_at > 6
+        assert all("changed: app/echo.py; service/echo " in line for line in reminders)
+        assert "changed: app/echo.py; restarted service/echo in " in result
         assert ask(endpoint)["version"] == 2
-        assert "changed: app/echo.py; restarted service/echo in " in output
-        assert len(output.splitlines()) == 1
         (forge.folder / "app/.echo.py.swp").unlink()
         assert "nothing to do" in save("app.env", "WORD=two\n")
         key = ask(endpoint)["KEY"]

@@ -13,7 +13,8 @@ from tests.kit.docker_engine import new_name
 pytestmark = pytest.mark.slow
 
 OF_SERVICES = ("source", "command", "image name", "manifest")
-UPTIME = {"FORGE_MIN_UPTIME": "2"}
+# The default wait grows with a service's wait for a CPU. A fixed one may end before a slow start has crashed.
+UPTIME = {"FORGE_MIN_UPTIME": ""}
 
 
 def opened(folder, env, **how):
