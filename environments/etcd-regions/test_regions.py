@@ -9,7 +9,11 @@ import pytest
 @pytest.fixture
 def write(lab):
     """Write a new key. A forward goes through the cluster's API, which a partition does not cut."""
-    with httpx.Client(verify=lab.certificate("east-etcd").ssl_context(), timeout=3, trust_env=False) as http:
+    tls = lab.certificate("east-etcd").ssl_context()
+    # Without a limit, each write that waits for an election opens a port-forward of its own.
+    # On a busy machine, their handshakes then keep writes failing long after etcd has recovered.
+    limits = httpx.Limits(max_connections=4)
+    with httpx.Client(verify=tls, limits=limits, timeout=3, trust_env=False) as http:
 
         def write(region="east"):
             url = f"https://{lab.forward(region, 'etcd')}/v3/kv/put"
