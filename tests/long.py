@@ -39,9 +39,9 @@ class Part:
 
 INTERPRETED = Part(f"not long and not {REAL}", "tests/edge", 4)
 RANDOM_PROPERTIES = Part(f"hypothesis and not long and not {REAL}", "tests", 2)
+README_WALK = Part("long", "tests/real/walk_readme.py")
 LONG = {
     "gateway": Part(EMBEDDED, "tests/edge", 3, also=INTERPRETED),
-    "gateway-load": Part(EMBEDDED, "tests/edge/proof tests/edge/wire", 3),
     "grid": Part(EMBEDDED, "tests/grid", 3, also=RANDOM_PROPERTIES),
     "scenarios": Part(EMBEDDED, "tests/e2e", 2),
     "sabotage": Part(EMBEDDED, "tests/e2e/test_sabotage.py"),
@@ -61,7 +61,7 @@ REAL_LONG = {
     "docker-sweeps": Part(SERVERS, "tests/forge/sweep tests/forge/drill tests/forge/fault_run"),
     "docker-projects": Part(SERVERS, "tests/forge/compose tests/forge/labs/images/test_edit_loop.py", 2),
     "docker-forge": Part(SERVERS, "tests/forge", 2),
-    "convergence": Part(SERVERS, "tests/real/convergence"),
+    "convergence": Part(SERVERS, "tests/real/convergence", also=README_WALK),
     "servers": Part(SERVERS, "tests/real", 2),
     "docker-releases": Part(SERVERS, "tests", 2),
     "kind-labs": Part(
@@ -75,13 +75,11 @@ REAL_LONG = {
     ),
     "kind-forge": Part(KIND, "tests/forge"),
     "kind-grid": Part(KIND, "tests/e2e"),
-    "kind-fleet": Part(KIND, "tests/e2e/test_grid_fleet_kind.py"),
     "kind-nodes": Part(KIND, "tests/real/test_node_faults.py tests/real/plain_kind/test_nodes.py"),
     "kind-guides": Part(KIND, "tests/real"),
     "kind-releases": Part(KIND, "tests"),
     "kernel": Part(KIND, "tests/real/test_netem.py tests/real/test_stock_kernel.py", installers=QEMU),
     "kernel-kind": Part(KIND, "tests/real/test_stock_kernel_kind.py", installers=QEMU),
-    "readme": Part("long", "tests/real/walk_readme.py"),
 }
 PARTS = LONG | REAL_LONG
 SUITES = {"long": LONG, "real-long": REAL_LONG}
