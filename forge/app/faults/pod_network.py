@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import product
 
+from forge.app.adapters import namespaces
 from forge.app.faults import workloads
 from forge.app.faults.kind import FaultRequest, Injection, RestoreContext
 from forge.app.faults.network import refused
@@ -14,6 +15,7 @@ from forge.app.faults.targets import FaultContext, find_workload, not_running, p
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.errors import ForgeError
+from forge.notes import WarningNote
 from forge.plan.faults.pod_traffic import (
     API_SERVER,
     PodPlace,
@@ -86,22 +88,44 @@ def injection(
         if node.problem:
             raise refused(how, node.problem)
     fault = Fault(fault_name, how, now(), pod=only_pod, pod_traffic=traffic)
-    return fault, partial(_apply, network, nodes, is_repeat=context.has_fault(fault_name))
+    return fault, partial(_apply, context, network, nodes, is_repeat=context.has_fault(fault_name))
 
 
-def _apply(network: PodNetwork, nodes: Mapping[str, NodeRoutes], fault: Fault, *, is_repeat: bool) -> None:
+def _apply(
+    context: FaultContext,
+    network: PodNetwork,
+    nodes: Mapping[str, NodeRoutes],
+    fault: Fault,
+    *,
+    is_repeat: bool,
+) -> None:
     traffic = _traffic_of(fault)
-    network.apply(traffic, nodes)
+    callers = _possible_callers(context, fault) if traffic.refuses else ()
+    for pod in sorted(network.apply(traffic, nodes, callers), key=lambda one: one.name):
+        doubt = f"the reset may not have reached the pod {pod.name}, so it may notice nothing while idle"
+        context.note(WarningNote(f"{doubt}; check whether it or its node {pod.node} is cut off or stopped"))
     # The pods may have moved since the fault was first injected, so its rules are removed from the other
     # nodes.
     if is_repeat:
         network.remove(traffic, keep_on=nodes)
 
 
+def _possible_callers(context: FaultContext, fault: Fault) -> Sequence[PodPlace]:
+    """Return the pods that a refusal cuts off if they call its target."""
+    traffic = _traffic_of(fault)
+    if traffic.peers:
+        return traffic.peer_pods
+    cluster = fault.target.cluster
+    pods: list[Object] = []
+    for namespace in namespaces(context.adapters, context.state, cluster):
+        pods += context.adapters.kube(cluster).select("pods", namespace)
+    return [place_of(pod) for pod in with_addresses(pods) if not pod["spec"].get("hostNetwork")]
+
+
 def apply_again(context: FaultContext, fault: Fault) -> None:
     """Reapply a pod network fault's recorded firewall rules, after a nested `with` block changed them."""
     network = context.adapters.clusters.pod_network(fault.target.cluster)
-    _apply(network, network.inspect(_traffic_of(fault)), fault, is_repeat=True)
+    _apply(context, network, network.inspect(_traffic_of(fault)), fault, is_repeat=True)
 
 
 def _traffic_of(fault: Fault) -> PodTraffic:

@@ -25,30 +25,39 @@ SOCKET_TABLES: Final = "cat /proc/net/tcp; cat /proc/net/tcp6 2>/dev/null || :"
 _ACCEPT_S: Final = 3.0
 """How long a server gets to accept its waiting connections. Until then they have no socket to copy."""
 _POLL_S: Final = 0.1
-_INODES_AT_ONCE: Final = 5000
+INODES_AT_ONCE: Final = 5000
 
-# The arguments are inodes. The two system calls have the same numbers on all of Docker's architectures.
-_DISCONNECT: Final = r"""
-my ($PIDFD_OPEN, $PIDFD_GETFD, $AF_UNSPEC) = (434, 438, pack("x16"));
-my ($EBUSY, $SHUT_RD, $SHUT_RDWR) = (16, 0, 2);
-my %is_left = map { $_ => 1 } @ARGV;
-opendir(my $processes, "/proc") or die "/proc: $!\n";
-for my $pid (grep { /^[0-9]+$/ } readdir $processes) {
-  last unless %is_left;
-  opendir(my $descriptors, "/proc/$pid/fd") or next;
-  for my $number (readdir $descriptors) {
-    my ($inode) = readlink("/proc/$pid/fd/$number") =~ /^socket:\[([0-9]+)\]$/;
-    next unless $is_left{$inode};
-    my ($process, $socket);
-    my $is_copied = open($process, "<&=", checked(syscall($PIDFD_OPEN, 0 + $pid, 0)))
-      && open($socket, "+<&=", checked(syscall($PIDFD_GETFD, fileno($process), 0 + $number, 0)));
-    next unless $is_copied;
-    # The process may have closed the socket meanwhile, and have given its number to another.
-    next unless (stat $socket)[1] == $inode;
-    delete $is_left{$inode};
-    print disconnect($socket) ? "reset\n" : "error: cannot disconnect a socket: $!\n";
+# The two system calls have the same numbers on all of Docker's architectures.
+EACH_SOCKET: Final = r"""
+my ($PIDFD_OPEN, $PIDFD_GETFD) = (434, 438);
+sub each_socket {
+  my ($visit) = @_;
+  my %is_left = map { $_ => 1 } @ARGV;
+  opendir(my $processes, "/proc") or die "/proc: $!\n";
+  for my $pid (grep { /^[0-9]+$/ } readdir $processes) {
+    last unless %is_left;
+    opendir(my $descriptors, "/proc/$pid/fd") or next;
+    for my $number (readdir $descriptors) {
+      my ($inode) = readlink("/proc/$pid/fd/$number") =~ /^socket:\[([0-9]+)\]$/;
+      next unless $is_left{$inode};
+      my ($process, $socket);
+      my $is_copied = open($process, "<&=", checked(syscall($PIDFD_OPEN, 0 + $pid, 0)))
+        && open($socket, "+<&=", checked(syscall($PIDFD_GETFD, fileno($process), 0 + $number, 0)));
+      next unless $is_copied;
+      # The process may have closed the socket meanwhile, and have given its number to another.
+      next unless (stat $socket)[1] == $inode;
+      delete $is_left{$inode};
+      $visit->($socket, $inode);
+    }
   }
 }
+sub checked { print "error: cannot copy a socket: $!\n" if $_[0] < 0; return $_[0] }
+"""
+"""The start of a Perl program. `each_socket` visits a copy of each socket whose inode is an argument."""
+
+_DISCONNECT: Final = r"""
+my ($AF_UNSPEC, $EBUSY, $SHUT_RD, $SHUT_RDWR) = (pack("x16"), 16, 0, 2);
+each_socket(sub { print disconnect($_[0]) ? "reset\n" : "error: cannot disconnect a socket: $!\n" });
 sub disconnect {
   for my $attempt (0 .. 200) {
     return 1 if connect($_[0], $AF_UNSPEC);
@@ -57,7 +66,6 @@ sub disconnect {
     select(undef, undef, undef, 0.001);
   }
 }
-sub checked { print "error: cannot copy a socket: $!\n" if $_[0] < 0; return $_[0] }
 """
 
 Run = Callable[[str], str]
@@ -91,8 +99,8 @@ def reset_connections(
         left = [one for one in inbound if one.is_open and is_refused(one)]
         untried = sorted({one.inode for one in left if one.inode} - tried)
         if untried:
-            batch = untried[:_INODES_AT_ONCE]
-            lines += run(shlex.join(["perl", "-e", _DISCONNECT, *map(str, batch)])).splitlines()
+            batch = untried[:INODES_AT_ONCE]
+            lines += run(shlex.join(["perl", "-e", EACH_SOCKET + _DISCONNECT, *map(str, batch)])).splitlines()
             tried.update(batch)
         elif any(not one.inode for one in left) and time.monotonic() < deadline:
             time.sleep(_POLL_S)

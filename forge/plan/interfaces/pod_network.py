@@ -47,10 +47,13 @@ class PodNetwork(Protocol):
         """Read the routes on each node that has a target pod. Changes nothing."""
         ...
 
-    def apply(self, traffic: PodTraffic, nodes: Mapping[str, NodeRoutes]) -> None:
+    def apply(
+        self, traffic: PodTraffic, nodes: Mapping[str, NodeRoutes], callers: Collection[PodPlace] = ()
+    ) -> Collection[PodPlace]:
         """Install a pod network fault's firewall rules, atomically on each node.
 
-        They replace earlier rules of the same fault. A refusal then resets the open connections.
+        They replace earlier rules of the same fault. A refusal then resets the open connections, repeats
+        the resets that the pods in *callers* have missed, and returns those pods that may still lack one.
         """
         ...
 

@@ -96,6 +96,11 @@ def await_end(address, timeout_s):
         return connection.recv(1).decode()
 
 
+def hang_up(address):
+    if address in opened:
+        opened.pop(address).close()
+
+
 def has_heard(text):
     return text in heard
 

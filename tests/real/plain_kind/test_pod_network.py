@@ -5,7 +5,7 @@ import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from itertools import permutations
 from pathlib import Path
 
@@ -237,6 +237,44 @@ def test_a_refusal_resets_and_refuses_its_peers_on_every_path(pods, lab, cluster
                 assert connection.recv(1) == b"\n"
         assert cluster.get("deploy/target", "-n", "net")["status"]["readyReplicas"] == 1
     pods.assert_only_cut()
+
+
+@contextmanager
+def losing_resets(pods, *, only_first=False):
+    """Drop the resets from `target` on its node. Only a connection's first reset has the flag ACK."""
+    flags = "RST,ACK" if only_first else "RST"
+    iptables = ("docker", "exec", pods.cluster.nodes[1], "iptables", "-t", "raw")
+    address = pods.pods["target"]["status"]["podIP"]
+    rule = ("PREROUTING", "-s", address, "-p", "tcp", "--tcp-flags", flags, flags, "-j", "DROP")
+    pods.cluster.run(*iptables, "-I", *rule)
+    try:
+        yield
+    finally:
+        pods.cluster.run(*iptables, "-D", *rule)
+
+
+def test_an_idle_caller_notices_a_refusal_although_its_reset_is_lost(pods, lab, cluster):
+    ways = (pods.service_addresses["target"], pods.pods["target"]["status"]["podIP"])
+    to_third = ("open_connection", pods.service_addresses["third"], PATIENCE_S)
+    callers = ("near", "far")
+    for caller in callers:
+        connect = [("open_connection", way, PATIENCE_S) for way in ways]
+        assert pods.order(caller, *connect, to_third) == [True] * 3
+    with losing_resets(pods, only_first=True), lab.fault.refuse(f"{cluster.name}/deploy/target"):
+        ends = [("outcome", "await_end", way, PATIENCE_S) for way in ways]
+        for caller in callers:
+            assert pods.order(caller, *ends, to_third) == ["ConnectionResetError"] * 2 + [True]
+    pods.order("third", ("hang_up", ways[0]))
+
+
+@pytest.mark.parametrize("are_lost", [False, True])
+def test_a_refusal_names_a_caller_that_its_resets_never_reach(pods, forge, are_lost):
+    to_target = pods.service_addresses["target"]
+    assert pods.order("far", ("open_connection", to_target, PATIENCE_S)) == [True]
+    with losing_resets(pods) if are_lost else nullcontext():
+        done = forge("fault refuse dev/deploy/target --peer dev/sts/far")
+    pods.order("far", ("hang_up", to_target))
+    assert ("may not have reached the pod far-0" in done.stderr) == are_lost
 
 
 @pytest.mark.usefixtures("pods")

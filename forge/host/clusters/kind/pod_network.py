@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 from contextlib import closing
+from functools import partial
 
 from forge.errors import OperationFailed
 from forge.host.clusters.kind import nodes
@@ -16,7 +17,8 @@ from forge.host.clusters.kind.pod_sockets import ClusterSockets, NodeSockets
 from forge.host.engine import Engine, EngineError
 from forge.host.links.resets import Resets
 from forge.plan.faults import pod_refusal
-from forge.plan.faults.pod_traffic import PodRoute, PodTraffic, is_ipv6, rules, webhook_rules
+from forge.plan.faults.pod_calls import Endpoint
+from forge.plan.faults.pod_traffic import PodPlace, PodRoute, PodTraffic, is_ipv6, rules, webhook_rules
 from forge.plan.interfaces.pod_network import NodeRoutes
 from forge.plan.network.sockets import TcpSocket
 from forge.threads import parallel_map
@@ -76,25 +78,36 @@ class KindPodNetwork:
         missing = [address for address in addresses if address not in routes]
         return NodeRoutes(routes, f"the node {node} has no direct route to {missing[0]}" if missing else "")
 
-    def apply(self, traffic: PodTraffic, nodes: Mapping[str, NodeRoutes]) -> None:
-        def apply_on(node: str) -> None:
+    def apply(
+        self, traffic: PodTraffic, nodes: Mapping[str, NodeRoutes], callers: Collection[PodPlace] = ()
+    ) -> set[PodPlace]:
+        def apply_on(node: str) -> set[Endpoint]:
             script = ""
             for tables in _programs(node, traffic):
                 lines = _rules(traffic, node, nodes[node].routes, for_ipv6=tables == "ip6tables")
                 script += _apply_script(tables, traffic, lines)
             self._run(node, script)
-            if traffic.refuses:
-                self._reset_on(node, traffic, nodes[node].routes)
+            return self._reset_on(node, traffic, nodes[node].routes) if traffic.refuses else set()
 
-        parallel_map(apply_on, list(nodes), _WORKERS)
+        sources: set[Endpoint] = set().union(*parallel_map(apply_on, list(nodes), _WORKERS))
+        addresses = {address for address, _ in sources}
+        cut_off = [pod for pod in callers if not addresses.isdisjoint(pod.addresses)]
+        their_nodes = sorted({pod.node for pod in cut_off})
+        return set().union(*parallel_map(partial(self._repeat_on, cut_off, sources), their_nodes, _WORKERS))
 
-    def _reset_on(self, node: str, traffic: PodTraffic, routes: Mapping[str, PodRoute]) -> None:
-        """Reset the refused connections to the target pods on a node. Raises OperationFailed FG0829."""
+    def _reset_on(self, node: str, traffic: PodTraffic, routes: Mapping[str, PodRoute]) -> set[Endpoint]:
+        """Reset the refused connections to the target pods on a node, and return their sources.
+
+        Raises OperationFailed FG0829.
+        """
+        sources = set()
 
         def is_refused(one: TcpSocket) -> bool:
-            return one.address in routes and pod_refusal.is_refused(
-                traffic, routes[one.address], one.remote_address
-            )
+            route = routes.get(one.address)
+            if route is None or not pod_refusal.is_refused(traffic, route, one.remote_address):
+                return False
+            sources.add(one.remote)
+            return True
 
         count = 0
         with closing(NodeSockets(self._engine, self._nodes[node].id)) as sockets:
@@ -111,6 +124,20 @@ class KindPodNetwork:
                 count += resets.count
         if count:
             self._run(node, f"{_programs(node, traffic)[0]} -w {pod_refusal.tally_rule(traffic, count)}\n")
+        return sources
+
+    def _repeat_on(
+        self, callers: Collection[PodPlace], sources: Collection[Endpoint], node: str
+    ) -> set[PodPlace]:
+        """Repeat the resets that the callers on a node have missed. Return those that may still lack one."""
+        pods = {pod for pod in callers if pod.node == node}
+        if node not in self._nodes:
+            return pods
+        with closing(NodeSockets(self._engine, self._nodes[node].id)) as sockets:
+            try:
+                return sockets.repeat_resets(pods, sources)
+            except EngineError:  # the node has just been stopped or paused
+                return pods
 
     def sockets(self) -> ClusterSockets:
         return ClusterSockets(self._engine, {name: node.id for name, node in self._nodes.items()})

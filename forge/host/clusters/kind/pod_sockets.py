@@ -13,6 +13,7 @@ from typing import Final
 
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.shell import Shell
+from forge.host.links.keepalives import send_keepalives
 from forge.host.links.resets import SOCKET_TABLES, Resets, reset_connections
 from forge.plan.faults.pod_traffic import PodPlace
 from forge.plan.network import sockets
@@ -74,6 +75,21 @@ class NodeSockets:
         if pod not in self.read([pod]):
             return Resets(0, "its network namespace was not found on the node")
         return reset_connections(lambda: self.read([pod]).get(pod, []), self._shell.run, is_refused)
+
+    def repeat_resets(
+        self, pods: Collection[PodPlace], sources: Collection[tuple[str, int]]
+    ) -> set[PodPlace]:
+        """Make these pods notice that the connections from *sources* have ended.
+
+        Return the pods in which such a socket stays silent. Another connection can have the same source, so
+        the sockets are only asked, and never disconnected.
+        """
+        owners: dict[int, PodPlace] = {}
+        for pod, table in self.read(pods).items():
+            for one in table:
+                if one.state == sockets.ESTABLISHED and one.local in sources:
+                    owners[one.inode] = pod
+        return {owners[inode] for inode in send_keepalives(sorted(owners), self._shell.run)}
 
     def _enter(self, pod: PodPlace) -> str:
         return shlex.join(["nsenter", f"--net=/run/netns/{self._namespaces[pod].name}"])
