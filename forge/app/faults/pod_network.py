@@ -111,7 +111,7 @@ def _apply(
 
 
 def _possible_callers(context: FaultContext, fault: Fault) -> Sequence[PodPlace]:
-    """Return the pods that a refusal cuts off if they call its target."""
+    """Return the possible client pods of a `refuse` fault: those of its peers, or else all pods."""
     traffic = _traffic_of(fault)
     if traffic.peers:
         return traffic.peer_pods

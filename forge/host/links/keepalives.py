@@ -1,4 +1,4 @@
-"""Make the callers of a refused target notice a reset that was lost on its way.
+"""Send a TCP keepalive from a client's socket, in case the RST packet of `fault refuse` was lost.
 
 The kernel sends one reset for each connection, and never repeats it. If that packet is lost, as when a node
 no longer tracks the connection, an idle caller waits for ever. So its socket is made to send one TCP
@@ -13,6 +13,8 @@ from typing import Final
 
 from forge.host.links.resets import EACH_SOCKET, INODES_AT_ONCE, Run
 
+# Each option is a level and a name: SO_KEEPALIVE, TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_KEEPCNT, TCP_USER_TIMEOUT.
+# Option 11 is TCP_INFO. An idle time of 1 s with a long interval sends one keepalive during the wait.
 # No copy of a socket is kept during the wait, because its process could then not close it.
 _SEND_KEEPALIVES: Final = r"""
 my ($KEEPALIVE, $IDLE, $INTERVAL, $COUNT, $USER_TIMEOUT) = ([1, 9], [6, 4], [6, 5], [6, 6], [6, 18]);
@@ -40,9 +42,9 @@ each_socket(sub {
 
 
 def send_keepalives(inodes: Sequence[int], run: Run) -> set[int]:
-    """Make these sockets send one keepalive each, and return those that get neither an answer nor a reset.
+    """Send one TCP keepalive on each socket, and return the inodes of those that got no ACK and no RST.
 
-    Their settings are then restored. A socket is left alone if one more unanswered keepalive could end it,
+    Socket options are then restored. A socket is left alone if one more unanswered keepalive could end it,
     as with TCP_USER_TIMEOUT, because it may belong to another connection whose peer is only cut off.
 
     Args:

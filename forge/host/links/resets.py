@@ -53,7 +53,10 @@ sub each_socket {
 }
 sub checked { print "error: cannot copy a socket: $!\n" if $_[0] < 0; return $_[0] }
 """
-"""The start of a Perl program. `each_socket` visits a copy of each socket whose inode is an argument."""
+"""Perl code that defines `each_socket`, for programs that act on the sockets of other processes.
+
+The program's arguments are inodes. `each_socket` calls a function with a duplicate of each such socket.
+"""
 
 _DISCONNECT: Final = r"""
 my ($AF_UNSPEC, $EBUSY, $SHUT_RD, $SHUT_RDWR) = (pack("x16"), 16, 0, 2);

@@ -52,8 +52,8 @@ class PodNetwork(Protocol):
     ) -> Collection[PodPlace]:
         """Install a pod network fault's firewall rules, atomically on each node.
 
-        They replace earlier rules of the same fault. A refusal then resets the open connections, repeats
-        the resets that the pods in *callers* have missed, and returns those pods that may still lack one.
+        They replace earlier rules of the same fault. A refusal then resets the open connections, and
+        checks the client pods in *callers*. It returns those that may not have received their RST packet.
         """
         ...
 

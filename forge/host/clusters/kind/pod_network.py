@@ -96,9 +96,9 @@ class KindPodNetwork:
         return set().union(*parallel_map(partial(self._repeat_on, cut_off, sources), their_nodes, _WORKERS))
 
     def _reset_on(self, node: str, traffic: PodTraffic, routes: Mapping[str, PodRoute]) -> set[Endpoint]:
-        """Reset the refused connections to the target pods on a node, and return their sources.
+        """Reset the refused connections to the target pods on a node.
 
-        Raises OperationFailed FG0829.
+        Return the client's address and port of each. Raises OperationFailed FG0829.
         """
         sources = set()
 
@@ -129,7 +129,7 @@ class KindPodNetwork:
     def _repeat_on(
         self, callers: Collection[PodPlace], sources: Collection[Endpoint], node: str
     ) -> set[PodPlace]:
-        """Repeat the resets that the callers on a node have missed. Return those that may still lack one."""
+        """Run `repeat_resets` for the client pods on one node. Return those whose reset is unconfirmed."""
         pods = {pod for pod in callers if pod.node == node}
         if node not in self._nodes:
             return pods

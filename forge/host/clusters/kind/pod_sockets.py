@@ -79,10 +79,13 @@ class NodeSockets:
     def repeat_resets(
         self, pods: Collection[PodPlace], sources: Collection[tuple[str, int]]
     ) -> set[PodPlace]:
-        """Make these pods notice that the connections from *sources* have ended.
+        """Send a TCP keepalive on each client socket that is still open after the server's reset.
 
-        Return the pods in which such a socket stays silent. Another connection can have the same source, so
-        the sockets are only asked, and never disconnected.
+        Return the pods in which a keepalive went unanswered. No socket is disconnected, because an unrelated
+        connection can use the same local port.
+
+        Args:
+            sources: The client's address and port of each connection that was reset.
         """
         owners: dict[int, PodPlace] = {}
         for pod, table in self.read(pods).items():
