@@ -9,7 +9,7 @@ from tests.forge.kit.released_forge import run_released
 pytestmark = pytest.mark.docker
 
 
-@pytest.mark.parametrize("version", [pytest.param("0.10.0", marks=pytest.mark.long), "0.11.0"])
+@pytest.mark.parametrize("version", [*(pytest.param(one, marks=pytest.mark.long) for one in ("0.10.0", "0.11.0")), "0.12.0"])
 def test_the_faults_of_an_attached_project_hold_and_are_restored(docker, tmp_path, version):
     with running_project(docker, tmp_path) as project:
         before = project.fingerprint()
@@ -29,10 +29,11 @@ def test_the_faults_of_an_attached_project_hold_and_are_restored(docker, tmp_pat
 
 
 @pytest.mark.long
-def test_a_refuse_fault_holds_and_is_restored(docker, tmp_path):
+@pytest.mark.parametrize("version", ["0.11.0", "0.12.0"])
+def test_a_refuse_fault_holds_and_is_restored(docker, tmp_path, version):
     with running_project(docker, tmp_path) as project:
-        run_released(project, "0.11.0", "attach")
-        run_released(project, "0.11.0", "fault", "refuse", "my-db")
+        run_released(project, version, "attach")
+        run_released(project, version, "fault", "refuse", "my-db")
 
         assert project.lapses() == [None]
         assert project.reaches("app-1", "my_db-1") == {False}

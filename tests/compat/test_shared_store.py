@@ -54,7 +54,8 @@ class Gateway(ExitStack):
         pytest.param("0.8.0", marks=pytest.mark.long),
         pytest.param("0.9.0", marks=pytest.mark.long),
         pytest.param("0.10.0", marks=pytest.mark.long),
-        "0.11.0",
+        pytest.param("0.11.0", marks=pytest.mark.long),
+        "0.12.0",
     ],
 )
 async def test_a_rolling_upgrade_keeps_keys_revocations_and_budgets(version, tmp_path):

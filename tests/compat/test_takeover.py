@@ -143,7 +143,8 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
         pytest.param("0.8.0", marks=pytest.mark.long),
         pytest.param("0.9.0", marks=pytest.mark.long),
         pytest.param("0.10.0", marks=pytest.mark.long),
-        "0.11.0",
+        pytest.param("0.11.0", marks=pytest.mark.long),
+        "0.12.0",
     ],
 )
 def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(version, tmp_path) -> None:
@@ -185,7 +186,7 @@ except ConnectionError:
 
 def test_a_released_supervisor_goes_on_working_while_its_source_is_replaced(tmp_path) -> None:
     """The supervisor loads its name server on the first query, and other files whenever it starts a process."""
-    checkout = Checkout(tmp_path, "0.11.0", {"FORGE_RUNTIME": "embedded"})
+    checkout = Checkout(tmp_path, "0.12.0", {"FORGE_RUNTIME": "embedded"})
     checkout.lab = tmp_path / "shop"
     checkout.lab.mkdir()
     port = free_port()

@@ -22,6 +22,7 @@ COMMITS = {
     "0.9.0": "46abba73",
     "0.10.0": "57fd2b1f",
     "0.11.0": "65f9947e",
+    "0.12.0": "7292ca22",
 }
 OLDEST, *BETWEEN, NEWEST = COMMITS
 VERSIONS = [OLDEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN), NEWEST]
