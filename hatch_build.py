@@ -72,7 +72,7 @@ class MypycBuildHook(BuildHookInterface[Any]):
         try:
             if reason := _missing_prerequisite():
                 raise CannotCompile(reason)
-            made = _compile(Path(self.root), folder, self.config["modules"], self.config["except"])
+            made = _compile(Path(self.root), folder, self.config["modules"])
         except (Exception, SystemExit) as error:  # a compiler may fail in any way, and mypy exits
             if _compile_mode() != "auto":
                 self.finalize(version, build_data, "")
@@ -128,7 +128,7 @@ def _missing_prerequisite() -> str | None:
     return None if header.exists() else f"there was no {header}"
 
 
-def _compile(root: Path, folder: Path, patterns: list[str], excepted: list[str]) -> list[tuple[Path, str]]:
+def _compile(root: Path, folder: Path, patterns: list[str]) -> list[tuple[Path, str]]:
     """Run mypyc and return each shared library with its path in the wheel."""
     from mypyc.build import mypycify  # a requirement of this build only
     from setuptools import Extension
@@ -142,7 +142,7 @@ def _compile(root: Path, folder: Path, patterns: list[str], excepted: list[str])
     try:
         Path("mypy.ini").write_text(_MYPY)
         found = {path for pattern in patterns for path in Path().glob(pattern) if path.name != "__init__.py"}
-        files = sorted(found - set(map(Path, excepted)))
+        files = sorted(found)
         modules = [str(path) for path in files if path.suffix == ".py"]
         extensions = mypycify(
             ["--config-file=mypy.ini", *modules],

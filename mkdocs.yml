@@ -12,18 +12,6 @@ validation:
 hooks: [docs/source_links.py]
 plugins:
   - search
-  - redirects:
-      # Released charts and templates name these paths.
-      redirect_maps:
-        guides/forge/kind-and-helm.md: guides/forge/clusters.md#a-helm-chart-on-kind
-        guides/gateway/monitoring.md: guides/gateway/operations.md#prometheus-alerts-and-the-dashboard
-        guides/grid/container-image.md: guides/grid/install-grid.md#the-container-image
-        guides/image.md: guides/grid/install-grid.md#the-container-image
-        guides/install-grid.md: guides/grid/install-grid.md
-        guides/kind-and-helm.md: guides/forge/clusters.md#a-helm-chart-on-kind
-        guides/monitoring.md: guides/gateway/operations.md#prometheus-alerts-and-the-dashboard
-        image.md: guides/grid/install-grid.md#the-container-image
-        monitoring.md: guides/gateway/operations.md#prometheus-alerts-and-the-dashboard
 exclude_docs: |
   *.py
   __pycache__/

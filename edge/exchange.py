@@ -235,9 +235,6 @@ class Exchange(RequestState):
             self.on_left(self)
         return True
 
-    def on_absent_client(self, cancel: Callable[[], None]) -> None:
-        """Do nothing. It is kept for programs written against earlier releases."""
-
     def is_unlisted(self) -> bool:
         """Return whether Grid, which checks a site's servers, has stopped reporting this one as up."""
         overlays = self.overlays

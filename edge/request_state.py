@@ -176,11 +176,6 @@ class RequestState(Handler):
         """The client address as forwarded by a trusted proxy, or else the peer address."""
         return self.peer.address if self.client_address is None else self.client_address
 
-    def bound_body(self, max_bytes: int) -> None:
-        """Lower the body size limit, which the engine enforces with 413 while reading."""
-        if max_bytes < self.body_limit:  # noqa: PLR1730 - min() costs three times as much
-            self.body_limit = max_bytes
-
     def balance_key(self, key_from: KeyFrom) -> bytes:
         """Return the value that `consistent_hash` load balancing hashes for this request.
 

@@ -68,26 +68,11 @@ class OperationFailed(ForgeError):
     is_transient: bool = False
     log: tuple[str, str] | None = None
 
-    @property
-    def may_pass(self) -> bool:
-        """An alias of `is_transient`, kept for programs written against earlier releases."""
-        return self.is_transient
-
-    @may_pass.setter
-    def may_pass(self, is_transient: bool) -> None:
-        self.is_transient = is_transient
-
 
 class UsageError(ForgeError):
     """Forge refuses the command, because its arguments or the lab's settings are invalid or unsafe."""
 
     exit_code = 2
-
-
-class DoctorFoundErrors(ForgeError):
-    """`doctor` found a problem that would make `up` fail."""
-
-    exit_code = 4
 
 
 class LockHeld(ForgeError):

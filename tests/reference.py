@@ -14,6 +14,7 @@ import yaml
 from pydantic.alias_generators import to_camel
 from pydantic.json_schema import GenerateJsonSchema
 
+import pytest_praxis_forge as plugin
 from e2e.main import main as e2e
 from edge.admin.status_metrics import register_gauges
 from edge.config.model import Gateway
@@ -28,7 +29,6 @@ from forge.cli.main import app
 from forge.cli.options import GLOBAL_FLAGS
 from forge.spec.schema import schema as forge_schema
 from forge.spec.steps import STEP_TYPES
-from forge.testing import plugin
 from grid.admin.main import main as admin_main
 from grid.contract import inference
 from grid.crd import schema as crd_schema

@@ -11,12 +11,11 @@ from edge.config.expand import LoadContext
 from edge.config.model import Gateway
 from edge.config.short_form import ShortForm
 from edge.filters.registry import _COMMON, FILTERS
-from forge.spec.load import load_text
 from forge.spec.model import EnvironmentSpec
 from forge.spec.steps import Stack
 from grid.folder.manifests import parse_manifests
 from tests import reference
-from tests.forge.spec.reading import HEAD, KnownFiles
+from tests.forge.spec.reading import HEAD, KnownFiles, load_text
 from tests.kit.guides import ROOT, blocks
 from tests.test_docs import PAGES
 

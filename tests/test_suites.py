@@ -62,7 +62,7 @@ def listed_paths():
     """Return the paths that are listed for compiling, for mutants, for long parts and for the order of tests."""
     build = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]
     compiled = build["targets"]["wheel"]["hooks"]["custom"]
-    paths = [*compiled["modules"], *compiled["except"]]
+    paths = list(compiled["modules"])
     for modules in tomllib.loads((ROOT / "tests/mutants/decisions.toml").read_text()).values():
         paths += [*modules, *itertools.chain(*modules.values())]
     for part in PARTS.values():

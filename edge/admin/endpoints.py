@@ -27,6 +27,7 @@ from edge.version import BUILD
 from grid.contract.status import write_status
 from grid.telemetry import admin
 from grid.telemetry.admin import AdminResponse, AdminRoute
+from grid.telemetry.binding import may_bind
 from grid.telemetry.version import version
 
 
@@ -152,7 +153,7 @@ async def serve(stack: AsyncExitStack, config: RuntimeConfig, endpoints: Endpoin
     if model is None:
         return AdminPorts()
     is_open = config.loaded.gateway.insecure_options.allow_public_admin
-    confined = not (is_open or admin.may_bind(split_address(model.address)[0]))
+    confined = not (is_open or may_bind(split_address(model.address)[0]))
     admin_port = await _serve(stack, model.address, tuple(endpoints.pages()), confined=confined)
     readiness = status_port = 0
     if model.readiness_address is not None:

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from edge.chain import Chain, Exchange, Filter, Reply, Step
-from edge.config.conditions import ReplyPredicate, compile_reply, compile_request
+from edge.chain import Chain, Exchange, Filter, Step
+from edge.config.conditions import compile_reply, compile_request
 from edge.config.load import LoadedConfig
 from edge.config.model import ClientCertMode, FilterEntry, Listener
 from edge.config.problems import ConfigProblem, ConfigRejected, Path, did_you_mean
@@ -195,28 +195,6 @@ def _applies(entry: FilterEntry, *, serves_aliases: bool) -> Callable[[Exchange]
         return usual is not None and test(request.method, usual, request.fields)
 
     return applies
-
-
-class ConditionalReplyFilter:
-    """Wraps a filter so that its `on_reply` runs only for responses that pass *test*.
-
-    It is kept for programs written against earlier releases. The gateway sets `Step.applies_to_reply`
-    instead, because a wrapper hides the filter from the code that looks for it.
-    """
-
-    def __init__(self, filter_: Filter, test: ReplyPredicate) -> None:
-        self.traits = filter_.traits
-        for phase in ("on_head", "on_body", "on_recheck", "on_stream", "on_end", "sent_headers"):
-            if hasattr(filter_, phase):
-                setattr(self, phase, getattr(filter_, phase))
-        on_reply = getattr(filter_, "on_reply", None)
-        if on_reply is not None:
-
-            def when(exchange: Exchange, reply: Reply) -> None:
-                if test(reply.status, reply.get):
-                    on_reply(exchange, reply)
-
-            self.on_reply = when
 
 
 def _chain(listener: Listener, steps: list[Step], context: FilterContext) -> Chain:

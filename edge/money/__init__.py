@@ -15,7 +15,3 @@ kept in one SQLite file, the usage file, so the caps hold across processes and r
     bill           the report for all those gateways; `file_totals` has the rows of one or more files
     tenant_spend   each tenant's spend, for Grid's budgets
 """
-
-from edge import moved
-
-moved.install()

@@ -237,9 +237,3 @@ def _refusal(route: Route, asked: RouteQuery, policy: SelectionPolicy) -> Reason
     if any(candidate.stable_id in asked.tried for candidate in allowed):
         return Reason.EXHAUSTED
     return Reason.CLOSED
-
-
-# Former names, kept for compatibility.
-Asked = RouteQuery
-Policy = SelectionPolicy
-established = bound_decision

@@ -63,8 +63,3 @@ def _parse_size_line(read: bytes, at: int) -> tuple[int, int]:
     begin = digits + 2
     is_plain = begin <= end and read[digits] == _CR and read[digits + 1] == _LF
     return (begin, size) if is_plain else (at, 0)
-
-
-# Former names, kept for compatibility.
-past_chunks = scan_chunks
-data_of = chunk_payloads

@@ -220,26 +220,3 @@ def body_framing(
     if coding is not None:
         return BodyFraming.LAST_CHUNK
     return BodyFraming.LENGTH if length is not None else BodyFraming.CLOSE
-
-
-# Former names, kept for compatibility.
-
-
-def accept_common_head(request: Request, limits: Limits) -> bool:
-    """Validate a request head, strip its framing headers and return True, if it is an ordinary head.
-
-    Returns False, and changes nothing, if it is invalid or has Expect or a hop-by-hop header other than
-    `Connection: keep-alive`.
-    """
-    fields = request.fields
-    options = fields.keys() & {*HOP_BY_HOP, b"expect"}
-    if any((name, fields[name]) != (b"connection", b"keep-alive") for name in options):
-        return False
-    return validate_head(request, limits) is None and not strip_framing(request)
-
-
-judge = validate_head
-settle = strip_framing
-settle_plain = accept_common_head
-Until = BodyFraming
-body_ends = body_framing

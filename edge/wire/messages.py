@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from pkgutil import resolve_name
 from typing import Final
 
 _UNSAFE_VALUE: Final = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
@@ -103,7 +102,6 @@ class Reply:
     fields: ordered headers with lower-case names; repeated ones such as Set-Cookie stay separate.
     local: true if the gateway generated the response, and false if an upstream did.
     received: the header names that the upstream sent; shared between responses, so usable as a cache key.
-    passed: ignored; accepted for compatibility.
     """
 
     __slots__ = ("fields", "local", "received", "status")
@@ -114,7 +112,6 @@ class Reply:
         fields: list[tuple[bytes, bytes]],
         local: bool = False,
         received: frozenset[bytes] | None = None,
-        passed: object = None,  # noqa: ARG002
     ) -> None:
         self.status = status
         self.fields = fields
@@ -174,17 +171,3 @@ class Response:
     body: bytes = b""
     fields: tuple[tuple[bytes, bytes], ...] = field(default=())
     close: bool = False
-
-
-# Former names, kept for compatibility.
-Beginning = HeaderPrefixCache
-_MOVED: Final = {"Sent": "RequestHeaderCache", "Passed": "ResponseHeaderCache"}
-
-
-def _moved(name: str) -> object:
-    if name not in _MOVED:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return resolve_name(f"edge.wire.repeats:{_MOVED[name]}")
-
-
-globals()["__getattr__"] = _moved  # under that name, mypy would accept any import from this module

@@ -4,7 +4,6 @@ The names here are public, and docs/reference/python.md describes them. Failures
 `forge.errors`, and a check that does not hold raises AssertionError.
 """
 
-from forge import moved
 from forge.api.addresses import Address
 from forge.api.bounds import Duration, MeasuredTime, parse_bounds
 from forge.api.certificates import Certificate
@@ -16,7 +15,7 @@ from forge.api.inputs import unique_values
 from forge.api.junit import JUnitCase, JUnitSuite, junit_xml
 from forge.api.lab import Lab, open_lab
 from forge.api.observations import FaultSpan, Request, TimelineEvent
-from forge.api.report.drawing import PAGE_STYLE, Lane, TimelineRow, draw_timeline
+from forge.api.report.drawing import PAGE_STYLE, TimelineRow, draw_timeline
 from forge.api.traffic import Traffic
 from forge.app.monitor.monitor import Monitor
 from forge.app.monitor.views import Details, Item, ItemHealth, LogTail, Snapshot
@@ -44,7 +43,6 @@ __all__ = [
     "JUnitSuite",
     "Lab",
     "LabStatus",
-    "Lane",
     "LogLine",
     "LogTail",
     "MeasuredTime",
@@ -68,5 +66,3 @@ __all__ = [
     "register_operations",
     "unique_values",
 ]
-
-moved.install()

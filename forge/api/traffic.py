@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterable, Awaitable, Callable, Hashable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterable, Awaitable, Callable, Hashable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -12,7 +11,7 @@ from typing import Self
 
 from forge.api import verdicts
 from forge.api.bounds import Duration, invalid, seconds
-from forge.api.calls import call_now, function_name, is_not_run  # noqa: F401 - 0.4.0 had them here
+from forge.api.calls import function_name
 from forge.api.evidence import Recording, undisturbed
 from forge.api.history import Finding, check_no_lost_writes, history_json
 from forge.api.history.linearizability import BUDGET, check_linearizable
@@ -232,15 +231,3 @@ def recording_since(traffic: Traffic, began: float) -> Recording:
     requests = [request for request in whole.requests if request.at >= began]
     spans = [span for span in whole.spans if span.ended_at >= began]
     return replace(whole, requests=requests, began=began, spans=spans)
-
-
-@contextmanager
-def paused(traffic: Traffic) -> Iterator[None]:
-    """Pause a traffic during the block, after waiting for its open calls to end."""
-    sender = sender_of(traffic)
-    sender.pause()
-    try:
-        sender.await_open_calls()
-        yield
-    finally:
-        sender.resume()

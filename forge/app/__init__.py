@@ -2,7 +2,3 @@
 
 Its functions return values and report progress through callbacks, but never print.
 """
-
-from forge import moved
-
-moved.install()

@@ -74,9 +74,9 @@ class RunningCommand:
     or 128 + N if signal N killed the process.
     """
 
-    def __init__(self, popen: subprocess.Popen[bytes], group: int | None = None) -> None:
+    def __init__(self, popen: subprocess.Popen[bytes], group: int) -> None:
         self._popen = popen
-        self._group = group or popen.pid
+        self._group = group
         self.code: int | None = None
 
     def signal(self, number: int) -> None:

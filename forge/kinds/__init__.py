@@ -3,7 +3,3 @@
 A module's `desire` lists the resources that the lab file asks for. Its `apply` creates or updates one of
 them, and its `remove` cleans up after one.
 """
-
-from forge import moved
-
-moved.install()

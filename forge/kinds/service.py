@@ -114,7 +114,6 @@ def _desired(service: Service, spec: Environment, context: PlanContext) -> Desir
         needs=_needs(service, spec, context, bases),
         start=service.auto_start,
         gated=service.health_check is not None and service.health_gate,
-        is_server=service.is_server and not resource.is_job,
         lifetime=lifetime,
         depends_on=tuple(Key(KIND, dependency.name) for dependency in service.depends_on),
         replaces_with=bases,

@@ -4,7 +4,3 @@ The modules here are the planner itself: values, diff, order and schedule. `diff
 replaced or rejected, and gives the reason. Each subpackage has the rules of one subject. `resources` has the
 planned resources, `reports` the results of commands, and `interfaces` what the planner expects of adapters.
 """
-
-from forge import moved
-
-moved.install()

@@ -105,7 +105,6 @@ def desired_resources(attachment: Attachment) -> dict[Key, Desired]:
             resource,
             needs=tuple(Need(Key("service", name)) for name in _dependencies(container, attachment)),
             gated=True,
-            is_server=not container.is_job,
             lifetime=Lifetime.JOB if container.is_job else Lifetime.SERVER,
         )
     return desired

@@ -114,10 +114,8 @@ class Desired:
         captures_secrets: True if the values that a step captures are secret, and so stay out of the state
             file.
         settings: Text to record, for commands that must know the resource without reading forge.yaml.
-        is_server: True if a service must keep running, so that an exit with 0 does not count as completion.
         depends_on: The services in a service's `dependsOn`. The service is stopped before them.
-        lifetime: Whether a service is meant to end. It says more than `is_server`, which stays for
-            compatibility.
+        lifetime: Whether a service is meant to end.
         summary: A description of what a step applies, which the plan shows. It contains no secret.
         sources: Like `watched`, for a service's source code. Caches, logs and databases there do not count.
     """
@@ -138,7 +136,6 @@ class Desired:
     timeout_s: float = 0.0
     captures_secrets: bool = False
     settings: str = ""
-    is_server: bool = False
     lifetime: Lifetime = Lifetime.UNKNOWN
     depends_on: tuple[Key, ...] | None = None
     summary: str = field(default="", compare=False)
@@ -372,29 +369,17 @@ class Action:
 class Plan:
     """The actions of a run in dependency order, and the resources that stay unchanged.
 
-    `actions` is the preferred name for the field `steps`, which keeps its name for callers that construct or
-    copy a plan.
-
     Attributes:
         schedule: The actions with their restarts and waits, as a run of `up` takes them.
     """
 
     environment: str
     runtime: str
-    steps: tuple[Action, ...] = ()
+    actions: tuple[Action, ...] = ()
     kept: tuple[Change, ...] = ()
     desired: Mapping[Key, Desired] = field(default_factory=dict)
     schedule: tuple[Action, ...] = ()
 
     @property
-    def actions(self) -> tuple[Action, ...]:
-        return self.steps
-
-    @property
     def is_empty(self) -> bool:
         return not self.actions
-
-
-# Released names, which nothing here uses.
-Step = Action
-INSIDE = frozenset(kind for kind, traits in TRAITS.items() if traits.place == "cluster")

@@ -116,16 +116,6 @@ def load(
     return load_bytes(data, str(path), environ, files, name=name, read_compose=read_compose, choice=choice)
 
 
-def load_text(
-    text: str,
-    file: str = "forge.yaml",
-    environ: Mapping[str, str] | None = None,
-    files: Files | None = None,
-) -> Loaded:
-    """Load and validate a forge.yaml from a string. Raises ConfigErrors. See `load_bytes`."""
-    return load_bytes(text.encode("utf-8", "surrogatepass"), file, environ, files)
-
-
 def load_bytes(
     data: bytes,
     file: str = "forge.yaml",

@@ -37,7 +37,6 @@ from forge.spec.links import Links
 from forge.spec.registry import Registry
 from forge.spec.services import NamedVolume, PortMapping, Service
 from forge.spec.stacks import DeferredStack
-from forge.spec.stacks import Stack as Stack  # noqa: PLC0414 - a released name
 
 API_VERSION = "forge.praxis.dev/v1alpha1"
 

@@ -7,7 +7,3 @@ expand, template            from forge.yaml to rendered steps
 run, task, prune            execution and removal
 helm/                       charts and releases
 """
-
-from forge import moved
-
-moved.install()

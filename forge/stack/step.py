@@ -194,10 +194,6 @@ class StepType(BaseStep):
         """
         return True
 
-    def is_self_contained(self, files: Files | None) -> bool:
-        """Return False, because any step may depend on an earlier one. It stays for programs that call it."""
-        return False
-
     def may_install_cni(self) -> bool:
         """Whether the step may be part of installing a CNI, and so may run before MetalLB is ready."""
         return False

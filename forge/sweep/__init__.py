@@ -10,7 +10,3 @@ estimate         predicts how long the sweep takes
 intervals        counts the requests that belong to no row
 report, page     format the table, JSON, JUnit and the top of the HTML report
 """
-
-from forge import moved
-
-moved.install()

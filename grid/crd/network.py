@@ -9,53 +9,15 @@ from pydantic import Field
 
 from grid.crd.base import Count, Duration, Metadata, Name, ResourceModel, SecretRef, read
 from grid.crd.network_gateways import (
-    ClusterEndpoint,
-    ConsumerConfig,
-    EndpointTransport,
     GatewayRef,
     ProviderGatewayRef,
 )
 from grid.crd.network_policies import (
     AdmissionPolicy,
-    BudgetPeriod,
     BudgetPolicy,
-    PressurePolicy,
     ScoringPolicy,
-    ScoringWeights,
-    TenantBudget,
 )
-from grid.crd.network_status import BudgetStatus, ConsumerConfigStatus, NetworkStatus, OverlayStatus
-from grid.crd.spend import SpendLedger
-
-# Releases up to 0.4.0 defined all of these here.
-__all__ = [
-    "KIND",
-    "SCRAPE_EVERY_S",
-    "AdmissionPolicy",
-    "BudgetPeriod",
-    "BudgetPolicy",
-    "BudgetStatus",
-    "ClusterEndpoint",
-    "ConsumerConfig",
-    "ConsumerConfigStatus",
-    "EndpointTransport",
-    "GatewayRef",
-    "GridNetwork",
-    "NetworkSpec",
-    "NetworkStatus",
-    "NetworkTls",
-    "NetworkTrust",
-    "OverlayStatus",
-    "PressurePolicy",
-    "ProviderGatewayRef",
-    "ScoringPolicy",
-    "ScoringWeights",
-    "SiteGrant",
-    "SpendLedger",
-    "SwimSpec",
-    "TenantBudget",
-    "read_network",
-]
+from grid.crd.network_status import NetworkStatus
 
 KIND = "GridNetwork"
 # The default of `metricsRefreshInterval`.

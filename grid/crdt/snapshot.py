@@ -79,10 +79,6 @@ class Snapshot(Generic[P]):
     def share(self, network: str, origin: str) -> Share[P]:
         return self.shares.get((network, origin), Share())
 
-    def with_share(self, network: str, origin: str, share: Share[P]) -> Snapshot[P]:
-        """Return a copy with *share* merged into the replicated state of the site *origin*."""
-        return self.merge(Snapshot({(network, origin): share}))
-
     def with_instead(self, network: str, origin: str, share: Share[P]) -> Snapshot[P]:
         """Return a copy in which the replicated state of the site *origin* is replaced by *share*.
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from grid.contract.instants import write_instant
 from grid.kube.api import LEASE, Document, KubeApi, KubeError
 
-log = logging.getLogger("grid.kube.lease")  # the released value of the `log` field
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)

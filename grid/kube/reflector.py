@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from grid.kube.api import GRID_SITE, WATCH_S, Document, KubeApi, KubeError, ResourceKind
 from grid.kube.backoff import Backoff
 
-log = logging.getLogger("grid.kube.watch")  # the released value of the `log` field
+log = logging.getLogger(__name__)
 Name = tuple[str, str]
 SHORT_STREAM_S = 1.0
 _TIMEOUT_SLACK_S = 5.0

@@ -12,7 +12,7 @@ from typing import Final
 from grid.contract.names import GROUP
 from grid.kube.api import POD, KubeApi
 
-log = logging.getLogger("grid.reconcile.marking")  # the released value of the `log` field
+log = logging.getLogger(__name__)
 LABEL_MESH: Final = f"{GROUP}/mesh"
 LEADER: Final = "leader"
 

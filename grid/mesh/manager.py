@@ -39,7 +39,7 @@ from grid.mesh.udp import MeshTransport, open_mesh
 from grid.swim.codec import EncodeError
 from grid.swim.messages import Event, FactReceived, Lane
 
-log = logging.getLogger("grid.reconcile.meshing")  # the released value of the `log` field
+log = logging.getLogger(__name__)
 PASS_S: Final = 1.0
 ISOLATED_S: Final = 10.0
 """The seconds after a SWIM node starts before its status reports that it has no live peer.

@@ -30,7 +30,7 @@ from grid.swim.codec import EncodeError
 from grid.swim.node import NodeCheckpoint, SwimNode
 from grid.swim.tuning import DEFAULT, Tuning, tuned
 
-log = logging.getLogger("grid.reconcile.hosting")  # the released value of the `log` field
+log = logging.getLogger(__name__)
 KEY_MISSING: Final = MeshStatus(
     running=False,
     reason="SwimKeyMissing",

@@ -387,8 +387,3 @@ def _bind(host: str, port: int) -> tuple[socket.socket, socket.socket]:
         else:
             return tcp, udp
     raise AssertionError  # the last try returned or raised
-
-
-# Aliases for released names.
-Mesh = MeshTransport
-Hosted = HostedNetwork

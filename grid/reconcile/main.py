@@ -56,6 +56,7 @@ from grid.reconcile.observe.replicas import ReplicaFinder
 from grid.reconcile.settings import OperatorSettings, SettingsInvalid, folder_environment, read_settings
 from grid.seal.aead import NONCE_BYTES
 from grid.telemetry import admin, log_writer, logs
+from grid.telemetry.binding import may_bind
 from grid.telemetry.version import version
 
 log = logging.getLogger(__name__)
@@ -259,7 +260,7 @@ async def _operate(
         routes = admin_routes(loop, elector, follower)
         if settings.mesh.faults:
             routes.append(partition_route(mesh))
-        is_public = not admin.may_bind(settings.admin_host)
+        is_public = not may_bind(settings.admin_host)
         server = await admin.serve(routes, settings.admin_host, settings.admin_port, confined=is_public)
     except OSError as error:
         where = f"{settings.admin_host}:{settings.admin_port}"

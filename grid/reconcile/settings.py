@@ -14,7 +14,7 @@ from grid.kube.leader_election import LeaseTiming
 from grid.mesh.addresses import is_numeric, split
 from grid.mesh.settings import GatewayService, MeshSettings
 from grid.reconcile.observe.probe_credentials import DEFAULT_FOLDER
-from grid.telemetry.admin import may_bind
+from grid.telemetry.binding import may_bind
 
 
 class SettingsInvalid(Exception):

@@ -109,8 +109,3 @@ class Keyring:
             except InvalidTag:
                 continue
         return DropReason.NOT_AUTHENTIC
-
-
-# Aliases for released names.
-Drop = DropReason
-Opened = DecryptedMessage

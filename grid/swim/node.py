@@ -329,7 +329,3 @@ class SwimNode:
     def _take(self) -> list[Output]:
         out, self.view.out = self.view.out, []
         return out
-
-
-# Aliases for released names.
-Memory = NodeCheckpoint

@@ -29,6 +29,7 @@ from grid.sync.state import SyncOutcome, SyncState
 from grid.sync.syncer import OverlaySource, OverlaySyncer
 from grid.sync.topology import TopologySyncer
 from grid.telemetry import admin, log_writer, logs
+from grid.telemetry.binding import may_bind
 from grid.telemetry.version import version
 
 log = logging.getLogger(__name__)
@@ -38,7 +39,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
     args = parser().parse_args(sys.argv[1:] if argv is None else argv)
     address = split(args.health_addr)
-    if args.health_addr and (address is None or not admin.may_bind(address[0], os.environ.get("POD_IP", ""))):
+    if args.health_addr and (address is None or not may_bind(address[0], os.environ.get("POD_IP", ""))):
         parser().error("--health-addr must be host:port on a loopback or private address, or on POD_IP")
     logs.configure(log_writer.stdout())
     return asyncio.run(_run(args, address))
@@ -116,7 +117,7 @@ async def _serve(syncer: OverlaySyncer, topology: TopologySyncer | None, address
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    is_public = address is not None and not admin.may_bind(address[0])
+    is_public = address is not None and not may_bind(address[0])
     try:
         server = await admin.serve(_admin_routes(syncer), *address, confined=is_public) if address else None
     except OSError as error:

@@ -27,7 +27,7 @@ from grid.sync.state import (
     on_document,
 )
 
-log = logging.getLogger("grid.sync.shell")  # the released value of the `log` field
+log = logging.getLogger(__name__)
 RECHECK_S = 2.0
 # A watch that lasts this long resets the backoff, however it ends.
 _GOOD_STREAM_S = 30.0

@@ -15,7 +15,6 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
-from grid.telemetry.binding import may_bind as may_bind  # noqa: PLC0414 - a released name
 from grid.telemetry.metrics import CONTENT_TYPE, Metrics
 
 _JSON = "application/json"

@@ -23,12 +23,13 @@ from grid.mesh.lanes import LaneStore, write_state
 from grid.mesh.state_codec import encode_capacities
 from grid.swim.members import MemberState
 from grid.swim.messages import FactReceived, Lane
-from grid.swim.tuning import detection_bound, dissemination_rounds, tuned
+from grid.swim.tuning import dissemination_rounds, tuned
 from tests.bench.swim_plot import Point, draw
 from tests.grid.kit.observed_states import NOW, capacity
 from tests.grid.kit.sim_network import NetworkConditions, SimHost, SimNetwork
 from tests.grid.mesh.loopback_nodes import opened
 from tests.grid.mesh.mesh_crowd import TUNING as CROWD_TUNING
+from tests.grid.swim.bounds import detection_bound
 from tests.kit.eventually import soon
 
 TUNING = tuned(1.0, 5.0)

@@ -7,7 +7,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
-from grid.swim.tuning import detection_bound, dissemination_rounds, tuned
+from grid.swim.tuning import dissemination_rounds, tuned
+from tests.grid.swim.bounds import detection_bound
 
 TUNING = tuned(1.0, 5.0)
 WIDTH, HEIGHT, LEFT, BELOW, ABOVE = 720, 420, 56, 56, 48

@@ -9,7 +9,9 @@ from tests.forge.kit.released_forge import run_released
 pytestmark = pytest.mark.docker
 
 
-@pytest.mark.parametrize("version", [*(pytest.param(one, marks=pytest.mark.long) for one in ("0.10.0", "0.11.0")), "0.12.0"])
+@pytest.mark.parametrize(
+    "version", [*(pytest.param(one, marks=pytest.mark.long) for one in ("0.10.0", "0.11.0")), "0.12.0"]
+)
 def test_the_faults_of_an_attached_project_hold_and_are_restored(docker, tmp_path, version):
     with running_project(docker, tmp_path) as project:
         before = project.fingerprint()

@@ -190,13 +190,6 @@ def test_the_unsent_header_is_accepted_only_from_trusted_hops(
     assert made.says_unsent(Reply(503, [(b"x-ai-provider-unsent", value)])) is expected
 
 
-def test_the_body_bound_is_only_tightened() -> None:
-    made = exchange()
-    made.bound_body(5)
-    made.bound_body(9)
-    assert made.body_limit == 5
-
-
 def test_a_chain_keeps_its_steps() -> None:
     step = Step("a", Recording("a", []))
     assert Chain([step]).steps == (step,)

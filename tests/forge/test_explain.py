@@ -30,4 +30,4 @@ def test_every_code_has_a_page(code: str) -> None:
 
 
 def test_every_page_has_a_code() -> None:
-    assert {page.stem for page in PAGES.glob("*.md")} - USED == {"FG0126", "FG0721"}  # of earlier releases
+    assert {page.stem for page in PAGES.glob("*.md")} - USED == set()

@@ -61,7 +61,6 @@ SLOWEST_FIRST: Final = (
     "tests/real/test_standalone_guide.py",
     # These have one quick test of about a second, which would otherwise run last.
     "tests/edge/test_edge_main.py",
-    "tests/forge/cli/test_released_flags.py",
     "tests/forge/host/kube/test_client.py",
     "tests/grid/sync/test_main.py",
 )

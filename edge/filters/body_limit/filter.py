@@ -33,6 +33,6 @@ class BodyLimit(_FilterMetadata):
     def on_head(self, exchange: Exchange) -> Response | None:
         if exchange.request.declared_length > self.max_bytes:
             return exchange.refuse(too_large(self.max_bytes))
-        if self.max_bytes < exchange.body_limit:  # noqa: PLR1730 - as bound_body, without its call
+        if self.max_bytes < exchange.body_limit:  # noqa: PLR1730 - min() costs three times as much
             exchange.body_limit = self.max_bytes
         return None

@@ -56,9 +56,6 @@ class TimelineRow:
     failed: bool = False
 
 
-Lane = TimelineRow  # its released name
-
-
 def draw_timeline(
     title: str, start: float, end: float, lanes: Sequence[TimelineRow], events: Sequence[TimelineEvent]
 ) -> str:

@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 
 from forge.app.faults.targets import FaultContext
 from forge.errors import UsageError
-from forge.plan.attachment import Attachment, why_no_network_fault
 from forge.plan.faults.links import short_name
 from forge.plan.faults.records import HOST, Direction, Fault, FaultMode, Traffic
 from forge.plan.resources import Driver
@@ -33,14 +32,6 @@ class TrafficOptions:
 
 
 ALL_TRAFFIC = TrafficOptions()
-
-
-def has_named_peers(fault: Fault) -> bool:
-    """Whether the user limited a network fault to certain peers.
-
-    This is an alias of `Fault.has_named_peers`, kept because a release has published it.
-    """
-    return fault.has_named_peers
 
 
 def ends_on_lab_network(context: FaultContext) -> list[Key]:
@@ -75,14 +66,6 @@ def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: flo
     parts = (mode, short_name(target, ends), ",".join(short_name(peer, ends) for peer in peers))
     complete = replace(traffic, peers=peers or possible)
     return Fault(":".join(filter(None, parts)), how, at, traffic=complete)
-
-
-def require_shared_networks(
-    how: FaultMode, attachment: Attachment, target: Key, peers: Sequence[Key]
-) -> None:
-    """Raise UsageError FG0783 unless a network fault can act between these attached containers."""
-    if why := why_no_network_fault(attachment, target, peers):
-        raise refused(how, why)
 
 
 def refused(how: FaultMode, why: str, hint: str = "") -> UsageError:

@@ -87,10 +87,7 @@ def _used_by(containers: Iterable[str]) -> str:
 
 
 def _json(caches: Iterable[StoredCache], images: Iterable[StoredNodeImage]) -> dict[str, object]:
-    """Return the caches and node images as JSON data.
-
-    `nodeImages` is left out if there are none, which keeps the output compatible with earlier releases.
-    """
+    """Return the caches and node images as JSON data."""
     listed = [{"host": c.host, "volume": c.volume, "containers": list(c.containers)} for c in caches]
     nodes = [{"name": i.name, "images": list(i.images), "containers": list(i.containers)} for i in images]
-    return {"caches": listed, "nodeImages": nodes} if nodes else {"caches": listed}
+    return {"caches": listed, "nodeImages": nodes}

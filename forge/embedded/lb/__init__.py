@@ -7,7 +7,3 @@ Ports below 1024, including the `kubernetes` Service's 443, need privileges; a f
 event. Session affinity and traffic policies are stored but ignored, because all loopback clients share one
 address.
 """
-
-from forge import moved
-
-moved.install()

@@ -6,7 +6,3 @@ for a lab's services.
 It runs in callbacks on one event loop. Start processes from the main thread, because the parent-death signal
 is tied to the forking thread. There is no isolation, and read-only mounts are not enforced.
 """
-
-from forge import moved
-
-moved.install()

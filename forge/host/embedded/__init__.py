@@ -1,5 +1,1 @@
 """Run a lab's services, networks and volumes on the embedded runtime, which needs no container engine."""
-
-from forge import moved
-
-moved.install()

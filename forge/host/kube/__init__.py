@@ -1,5 +1,1 @@
 """Kubernetes API adapter on the `kubernetes` client: kubeconfig, discovery, apply, delete and watch."""
-
-from forge import moved
-
-moved.install()

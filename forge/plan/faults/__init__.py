@@ -1,5 +1,1 @@
 """Faults as data: their records, links, firewall rules, and who calls whom."""
-
-from forge import moved
-
-moved.forward(__name__, "records")

@@ -2,7 +2,3 @@
 
 A rule takes an Environment and a Source and yields problems. It reads files only through `Files`.
 """
-
-from forge import moved
-
-moved.install()

@@ -35,7 +35,7 @@ from grid.reconcile.apply.statuses import StatusWriter
 from grid.reconcile.apply.topology import PodRefresher, apply_topology
 from grid.reconcile.observe.observer import Observer
 
-log = logging.getLogger("grid.reconcile.act")  # the released value of the `log` field
+log = logging.getLogger(__name__)
 # How long a batch of writes may delay the next reconcile.
 ROUND_S = 1.0
 # Concurrent writes. Each connection keeps buffers as large as the largest overlay it has sent.

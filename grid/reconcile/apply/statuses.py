@@ -17,7 +17,7 @@ from grid.kube.api import Document, KubeApi, KubeError
 from grid.reconcile.actions import WriteStatus
 from grid.reconcile.apply.manifests import KINDS
 
-log = logging.getLogger("grid.reconcile.act")
+log = logging.getLogger(__name__)
 # How the API server reports an object beyond its or etcd's size limit, and a field that the CRD lacks.
 _TOO_LARGE: Final = ("too large", "larger than max")
 _UNDECLARED: Final = re.compile(r"\.status\.([\w.]+): field not declared")

@@ -31,7 +31,7 @@ from grid.scoring.health import HealthThresholds, ProbeResult, initial_health, r
 from grid.seal.chain import CaIdentity, has_name
 from grid.seal.trust import LeafCertificate, parse_leaf
 
-log = logging.getLogger("grid.reconcile.reach")  # the released value of the `log` field
+log = logging.getLogger(__name__)
 EVERY_S = 2.0
 # One success verifies a site; three consecutive failures make it unreachable.
 _THRESHOLDS = HealthThresholds(failures=3, successes=1)

@@ -17,12 +17,11 @@ from urllib.parse import urlsplit
 import aiohttp
 
 from grid.crd.provider import MetricsConfig
-from grid.reconcile.observe.hit_ratio import HitRatioWindow
 from grid.reconcile.observe.latency import LatencyWindow
 from grid.reconcile.observe.metrics_parser import MAX_BYTES, ScrapeRejected, ScrapeResult, read_exposition
 from grid.reconcile.observe.periodic import PeriodicTasks
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
-from grid.reconcile.observe.probe_settings import HEALTH_EVERY_S, ProviderProbe, provider_probes, urls_to_try
+from grid.reconcile.observe.probe_settings import HEALTH_EVERY_S, ProviderProbe, urls_to_try
 from grid.reconcile.observe.replica_load import ReplicaHistory, combine, concurrency, with_counters
 from grid.reconcile.observe.replicas import ReplicaFinder, Replicas
 from grid.reconcile.observed_state import NO_ANSWER, UNTRUSTED, MetricsSample, ScrapeReason
@@ -35,9 +34,7 @@ from grid.scoring.health import (
 )
 from grid.scoring.signals import Signals
 
-__all__ = ["ProviderProbe", "ProviderScraper", "provider_probes", "session"]  # the released names
-
-log = logging.getLogger("grid.reconcile.scrape")  # the released value of the `log` field
+log = logging.getLogger(__name__)
 # Larger pages are parsed in a thread. For smaller ones the hand-off costs more than parsing.
 _LARGE = 64 * 1024
 _REDIRECTS = 300
@@ -115,14 +112,6 @@ class ProviderScraper:
     def latencies(self) -> dict[str, LatencyWindow]:
         """The last minute's latency histograms by provider, for those not scraped replica by replica."""
         return {name: each[""].latency for name, each in self._histories.items() if "" in each}
-
-    @property
-    def prefix_hits(self) -> dict[str, HitRatioWindow]:
-        """The last minute's prefix cache hits by provider, for those not scraped replica by replica.
-
-        This property is kept for programs written against release 0.2.0.
-        """
-        return {name: each[""].hits for name, each in self._histories.items() if "" in each}
 
     def sync(self, group: asyncio.TaskGroup, wanted: Mapping[tuple[str, str], ProviderProbe]) -> None:
         """Run exactly the *wanted* probes, and discard results that no longer describe their target."""

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from edge.wire.framing import (
     RULES,
     BodyFraming,
-    accept_common_head,
     body_framing,
     strip_framing,
-    validate_head,
 )
 from edge.wire.limits import Limits
 from edge.wire.messages import Request
@@ -45,33 +42,6 @@ def _request(head: tuple[bytes, bytes, dict[bytes, bytes]]) -> Request:
     request.method, request.target, fields = head
     request.fields = dict(fields)
     return request
-
-
-def _seen(request: Request) -> tuple[object, ...]:
-    return request.host, request.declared_length, request.fields
-
-
-@pytest.mark.slow
-@given(heads)
-@settings(max_examples=400)
-def test_the_shortcut_agrees_with_the_framing_rules(
-    head: tuple[bytes, bytes, dict[bytes, bytes]],
-) -> None:
-    by_rules, plain = _request(head), _request(head)
-    fault = validate_head(by_rules, LIMITS)
-    if accept_common_head(plain, LIMITS):
-        assert fault is None
-        assert not strip_framing(by_rules)
-        assert _seen(plain) == _seen(by_rules)
-    else:
-        assert plain.fields == head[2]
-
-
-def test_an_ordinary_request_takes_the_shortcut() -> None:
-    head = (b"POST", b"/v1", {b"host": b"known", b"content-length": b"5", b"accept": b"*/*"})
-    request = _request(head)
-    assert accept_common_head(request, LIMITS)
-    assert _seen(request) == (b"known", 5, {b"accept": b"*/*"})
 
 
 def test_every_rule_names_its_source() -> None:

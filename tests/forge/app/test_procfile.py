@@ -7,8 +7,8 @@ from forge.app.procfile import lab_from_procfile
 from forge.cli.main import run
 from forge.errors import UsageError
 from forge.spec.files import FolderFiles
-from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors
+from tests.forge.spec.reading import load_text
 
 
 def loaded_in(folder, text):

@@ -10,11 +10,11 @@ import yaml
 from forge.app.lab import LabOptions, find
 from forge.render.problems import problems_text
 from forge.spec.compose.keys import IGNORED, NOT_APPLIED, SUPPORTED, key_paths
-from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors
 from forge.spec.redaction.origins import known_values
 from forge.spec.show import show
 from tests.forge.kit.compose import HEAD, PASSWORD, compose_environ, write_files
+from tests.forge.spec.reading import load_text
 from tests.kind import fetch
 from tests.kit.guides import ROOT, blocks
 

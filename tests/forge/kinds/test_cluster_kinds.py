@@ -21,8 +21,8 @@ from forge.plan.resources import (
     PinnedFile,
 )
 from forge.plan.values import Allocation, Desired, Key, Need
-from forge.spec.load import load_text
 from forge.spec.model import Environment
+from tests.forge.spec.reading import load_text
 
 LAB = Need(Key("network", "lab"))
 POOLS = {"east": "10.64.2.1-10.64.2.20", "west": "10.64.2.21-10.64.2.40"}

@@ -12,8 +12,8 @@ from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.resource_kind import PlanContext
 from forge.plan.resources import AuthorityResource, LeafResource, LeafSecretResource, SecretResource
 from forge.plan.values import Allocation, Desired, Key, Need
-from forge.spec.load import load_text
 from forge.spec.model import Environment
+from tests.forge.spec.reading import load_text
 
 FILE = """\
 apiVersion: forge.praxis.dev/v1alpha1

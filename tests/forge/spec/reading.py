@@ -5,13 +5,24 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from forge.spec.files import Found
-from forge.spec.load import load_text
+from forge.spec.files import Files, Found
+from forge.spec.load import Loaded, load_bytes
 from forge.spec.problems import ConfigErrors, Problem
 from tests.plugins.skips import CORPUS
 
 SHARED = CORPUS / "data" / "topologies"
 """Files of other people's environments, beside the project; may be absent."""
+
+
+def load_text(
+    text: str,
+    file: str = "forge.yaml",
+    environ: Mapping[str, str] | None = None,
+    files: Files | None = None,
+) -> Loaded:
+    """Load and validate a forge.yaml from a string. Raises ConfigErrors."""
+    return load_bytes(text.encode("utf-8", "surrogatepass"), file, environ, files)
+
 
 HEAD = """\
 apiVersion: forge.praxis.dev/v1alpha1

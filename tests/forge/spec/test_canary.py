@@ -11,11 +11,12 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from forge.render.problems import annotation, error_text, problem_json
-from forge.spec.load import Loaded, load_bytes, load_text
+from forge.spec.load import Loaded, load_bytes
 from forge.spec.parser.compose import compose
 from forge.spec.parser.nodes import ListNode, MapNode, Node
 from forge.spec.problems import ConfigErrors
 from forge.spec.show import show
+from tests.forge.spec.reading import load_text
 
 CANARY = "hunter2CANARY"
 

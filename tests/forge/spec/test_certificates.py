@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from forge.spec.load import load_text
-from tests.forge.spec.reading import HEAD, problems
+from tests.forge.spec.reading import HEAD, load_text, problems
 
 
 def test_a_short_form_has_its_defaults() -> None:

@@ -4,9 +4,8 @@ import json
 
 import pytest
 
-from forge.spec.load import load_text
 from forge.spec.show import show
-from tests.forge.spec.reading import HEAD, told
+from tests.forge.spec.reading import HEAD, load_text, told
 
 
 def load(fields):

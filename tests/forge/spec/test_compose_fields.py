@@ -2,8 +2,7 @@
 
 import pytest
 
-from forge.spec.load import load_text
-from tests.forge.spec.reading import HEAD, problems
+from tests.forge.spec.reading import HEAD, load_text, problems
 
 
 def service(fields):

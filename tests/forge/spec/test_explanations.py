@@ -14,8 +14,7 @@ PAGES = SPEC.parent / "explain"
 def test_codes_and_pages_are_the_same() -> None:
     files = (*SPEC.rglob("*.py"), *SPEC.parent.glob("stack/steps/*.py"))
     used = {code for file in files for code in re.findall(r'"(FG01\d\d)"', file.read_text("utf-8"))}
-    retired = {"FG0126"}  # earlier releases print it
-    assert used | retired == {page.stem for page in PAGES.glob("FG01*.md")}
+    assert used == {page.stem for page in PAGES.glob("FG01*.md")}
 
 
 def test_a_page_begins_with_its_code_and_title() -> None:

@@ -3,10 +3,10 @@
 import pytest
 
 from forge.app.lab import LabOptions, find
-from forge.spec.load import load_bytes, load_text
+from forge.spec.load import load_bytes
 from forge.spec.problems import ConfigErrors
 from tests.forge.kit.forked_forge import ForkedForge
-from tests.forge.spec.reading import HEAD, KnownFiles, told
+from tests.forge.spec.reading import HEAD, KnownFiles, load_text, told
 
 COMPOSE = "services:\n  a: {image: x}\n"
 

@@ -6,7 +6,7 @@ import pytest
 
 from forge.app.templates import name_that_fits
 from forge.spec.init import name_from, starter
-from forge.spec.load import load_text
+from tests.forge.spec.reading import load_text
 
 
 def test_the_starter_is_valid_and_has_two_services() -> None:

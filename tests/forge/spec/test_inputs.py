@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from forge.spec.load import load_text
-from tests.forge.spec.reading import HEAD, problems, told
+from tests.forge.spec.reading import HEAD, load_text, problems, told
 
 INPUTS = "  inputs: [{name: TAG, default: v1}, {name: PORT}]\n"
 

@@ -10,11 +10,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from forge.spec.load import load, load_text
+from forge.spec.load import load
 from forge.spec.parser.nodes import plain
 from forge.spec.problems import ConfigErrors
 from forge.spec.show import yaml_text
-from tests.forge.spec.reading import SHARED, problems
+from tests.forge.spec.reading import SHARED, load_text, problems
 from tests.forge.spec.test_model import EVERYTHING
 
 SMALL = """\

@@ -4,11 +4,10 @@ import base64
 
 import pytest
 
-from forge.spec.load import load_text
 from forge.spec.redaction.logs import LogRedactor
 from forge.spec.redaction.origins import known_values
 from forge.spec.redaction.private_keys import PrivateKeyLines
-from tests.forge.spec.reading import HEAD
+from tests.forge.spec.reading import HEAD, load_text
 
 
 @pytest.mark.parametrize(

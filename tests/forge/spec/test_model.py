@@ -5,9 +5,8 @@ from __future__ import annotations
 import pytest
 from pydantic import BaseModel, ValidationError
 
-from forge.spec.load import load_text
 from forge.spec.model import Environment
-from tests.forge.spec.reading import HEAD, problems
+from tests.forge.spec.reading import HEAD, load_text, problems
 
 EVERYTHING = """\
 apiVersion: forge.praxis.dev/v1alpha1

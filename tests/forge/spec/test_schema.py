@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 import yaml
 
-from forge.spec.load import load, load_text
+from forge.spec.load import load
 from forge.spec.parser.nodes import plain
 from forge.spec.schema import schema
-from tests.forge.spec.reading import HEAD, SHARED
+from tests.forge.spec.reading import HEAD, SHARED, load_text
 from tests.forge.spec.test_model import EVERYTHING
 from tests.kit.guides import ROOT
 

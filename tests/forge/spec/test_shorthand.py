@@ -3,9 +3,8 @@
 import pytest
 
 from forge.durations import seconds
-from forge.spec.load import load_text
 from forge.spec.show import show
-from tests.forge.spec.reading import HEAD, problems
+from tests.forge.spec.reading import HEAD, load_text, problems
 
 
 def config(fields, top=""):

@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from forge.spec.load import load, load_text
+from forge.spec.load import load
 from forge.spec.parser.compose import compose
 from forge.spec.parser.nodes import plain
 from forge.spec.show import config, derived_names, show, yaml_text
-from tests.forge.spec.reading import HEAD, SHARED
+from tests.forge.spec.reading import HEAD, SHARED, load_text
 from tests.forge.spec.test_model import EVERYTHING
 
 SECRET = HEAD + """\

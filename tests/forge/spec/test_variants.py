@@ -3,9 +3,9 @@
 import pytest
 
 from forge.spec.files import FolderFiles
-from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors
 from forge.spec.show import show
+from tests.forge.spec.reading import load_text
 
 LAB = """\
 apiVersion: forge.praxis.dev/v1alpha1

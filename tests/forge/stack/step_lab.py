@@ -20,13 +20,13 @@ from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, PlanC
 from forge.plan.interfaces.tools import Tools
 from forge.plan.resources import Driver, SecretResource
 from forge.plan.values import Allocation, Change, Desired, Key, Observed, Owner, Phase, Verb
-from forge.spec.load import load_text
 from forge.spec.model import Environment
 from forge.stack import step_kind as kind
 from forge.stack.order.flatten import flatten
 from tests.forge.kit.embedded_cluster import EmbeddedCluster
 from tests.forge.kit.fake_host import FakeHost, Machine
 from tests.forge.kit.fake_material import FakeMaterial, Shelf
+from tests.forge.spec.reading import load_text
 
 OWNER = Owner("lab", "0123456789abcdef")
 

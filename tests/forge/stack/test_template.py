@@ -7,7 +7,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from forge.plan.facts import RuntimeFacts
-from forge.spec.load import load_text
 from forge.spec.model import Environment
 from forge.spec.services import Service
 from forge.spec.steps import ForEachStep
@@ -23,6 +22,7 @@ from forge.stack.template import (
     should_run,
     with_item,
 )
+from tests.forge.spec.reading import load_text
 
 FILE = """\
 apiVersion: forge.praxis.dev/v1alpha1

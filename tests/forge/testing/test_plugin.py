@@ -138,13 +138,6 @@ def test_a_users_own_test_package_may_be_called_forge(forge):
     run_pytest(forge, "suite")
 
 
-def test_the_plugin_loads_under_its_released_name(forge):
-    output, _ = run_pytest(
-        forge, "-p", "no:praxis_forge", "-p", "forge.testing.plugin", "--forge-keep", "--setup-plan"
-    )
-    assert "SETUP    F lab" in output
-
-
 @pytest.mark.long
 def test_an_installed_wheel_is_not_recompiled_for_pytest(forge):
     """An editable install lists no packages, so this stands in for a wheel's list of files."""

@@ -91,7 +91,7 @@ def snapshots() -> st.SearchStrategy[list[Snapshot[str]]]:
                 continue
             network = "production" if other else "staging"
             share = _written(held[at].share(network, SITES[at]), what, item, number, SITES[at])
-            held[at] = held[at].with_share(network, SITES[at], share)
+            held[at] = held[at].merge(Snapshot({(network, SITES[at]): share}))
         return held
 
     return _steps("put", "drop", "offer", "spend").map(play)

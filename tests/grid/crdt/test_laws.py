@@ -92,16 +92,16 @@ def test_the_context_stays_as_small_as_one_number_an_origin() -> None:
 
 
 def test_a_removed_provider_does_not_come_back_with_an_older_copy() -> None:
-    old = nothing().with_share("net", "west", share().put("sim", "up", 3, "west"))
-    gone = old.with_share("net", "west", share().put("sim", None, 4, "west"))
+    old = nothing().merge(Snapshot({("net", "west"): share().put("sim", "up", 3, "west")}))
+    gone = old.merge(Snapshot({("net", "west"): share().put("sim", None, 4, "west")}))
     assert gone.merge(old).share("net", "west").live == {}
-    back = gone.with_share("net", "west", share().put("sim", "again", 5, "west"))
+    back = gone.merge(Snapshot({("net", "west"): share().put("sim", "again", 5, "west")}))
     assert back.merge(old).share("net", "west").live == {"sim": "again"}
 
 
 def test_networks_and_origins_never_touch_each_other() -> None:
-    one = nothing().with_share("a", "west", share().put("sim", "x", 9, "west"))
-    two = nothing().with_share("b", "west", share().put("sim", None, 10, "west"))
+    one = nothing().merge(Snapshot({("a", "west"): share().put("sim", "x", 9, "west")}))
+    two = nothing().merge(Snapshot({("b", "west"): share().put("sim", None, 10, "west")}))
     assert one.merge(two).share("a", "west").live == {"sim": "x"}
 
 
@@ -133,7 +133,7 @@ def test_what_an_origin_counts_itself() -> None:
 
 
 def test_origins_that_are_gone_for_good_are_forgotten() -> None:
-    full = nothing().with_share("n", "east", Share()).with_share("n", "west", Share())
+    full = nothing().merge(Snapshot({("n", "east"): Share()})).merge(Snapshot({("n", "west"): Share()}))
     assert set(full.without(["west"]).shares) == {("n", "east")}
     start: OrSet[Capability] = OrSet()
     known = start.add(Capability("model", "m"), "west").add(Capability("model", "n"), "east")

@@ -20,8 +20,9 @@ from grid.swim.messages import (
     NameConflict,
     SuspicionRefuted,
 )
-from grid.swim.tuning import DEFAULT, detection_bound, dissemination_rounds, tuned
+from grid.swim.tuning import DEFAULT, dissemination_rounds, tuned
 from tests.grid.kit.sim_network import NetworkConditions, SimHost, SimNetwork
+from tests.grid.swim.bounds import detection_bound
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,6 @@ from grid.swim.tuning import (
     DEFAULT,
     INDIRECT_PROBE_LOSS,
     LAB,
-    detection_bound,
     dissemination_rounds,
     exchange_interval,
     indirect_probes,
@@ -17,6 +16,7 @@ from grid.swim.tuning import (
     suspicion_timeout,
     tuned,
 )
+from tests.grid.swim.bounds import detection_bound
 
 TUNING = tuned(1.0, 5.0)
 

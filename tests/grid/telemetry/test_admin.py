@@ -8,6 +8,7 @@ import httpx
 import pytest
 
 from grid.telemetry import admin
+from grid.telemetry.binding import may_bind
 from grid.telemetry.metrics import Metrics
 
 pytestmark = pytest.mark.slow
@@ -111,7 +112,7 @@ async def test_a_browser_cannot_change_anything(
     ],
 )
 def test_where_admin_pages_may_listen(host: str, may: bool) -> None:  # a parametrize argument
-    assert admin.may_bind(host) is may
+    assert may_bind(host) is may
 
 
 @pytest.mark.parametrize(
@@ -124,7 +125,7 @@ def test_where_admin_pages_may_listen(host: str, may: bool) -> None:  # a parame
     ],
 )
 def test_a_public_address_must_be_the_pods_own(host, pod_ip, may):
-    assert admin.may_bind(host, pod_ip) is may
+    assert may_bind(host, pod_ip) is may
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,6 @@ add 0.1 s to start-up.
 from __future__ import annotations
 
 import base64
-import contextlib
 import ipaddress
 import ssl
 from dataclasses import dataclass
@@ -153,8 +152,7 @@ def _host(host: str) -> x509.GeneralName:
 def _token_key(folder: Path) -> ec.EllipticCurvePrivateKey:
     path = folder / "sa.key"
     if path.exists():
-        with contextlib.suppress(TypeError):  # replace a non-EC key written by an earlier version
-            return _load_key(path)
+        return _load_key(path)
     key = ec.generate_private_key(ec.SECP256R1())
     _write(path, _pem(key))
     return key

@@ -15,12 +15,12 @@ import pytest
 import yaml
 
 from forge.api import open_lab
-from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors
 from tests.forge.kit import leaking_program
 from tests.forge.kit.fake_lab import file
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.released_forge import run_released
+from tests.forge.spec.reading import load_text
 from tests.kit.eventually import eventually
 
 EVERY_FIELD = """

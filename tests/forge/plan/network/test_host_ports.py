@@ -4,8 +4,8 @@ import pytest
 
 from forge.errors import OperationFailed
 from forge.plan.network.host_ports import allocate_ports, host_ports
-from forge.spec.load import load_text
 from tests.forge.kit.fake_lab import file
+from tests.forge.spec.reading import load_text
 
 SPEC = load_text(file("name: a, ports: ['80', '80/udp', '20000:81', '20000:81/udp']")).environment
 

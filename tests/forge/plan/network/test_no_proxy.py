@@ -6,8 +6,7 @@ import pytest
 
 from forge.plan.network.no_proxy import exemptions, lab_hosts
 from forge.plan.values import Allocation
-from forge.spec.load import load_text
-from tests.forge.spec.reading import HEAD
+from tests.forge.spec.reading import HEAD, load_text
 
 
 @pytest.mark.parametrize("given", ["corp.example", "*"])

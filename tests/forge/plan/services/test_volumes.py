@@ -6,11 +6,11 @@ import pytest
 
 from forge.app import up
 from forge.errors import NotOurs
-from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
 from tests.forge.kit.fake_lab import HEAD, FakeLab, file
+from tests.forge.spec.reading import load_text
 
 pytestmark = pytest.mark.slow
 

@@ -2,9 +2,8 @@
 
 import pytest
 
-from forge.spec.load import load_text
 from forge.spec.redaction.origins import KnownValues, known_values
-from tests.forge.spec.reading import HEAD
+from tests.forge.spec.reading import HEAD, load_text
 
 
 @pytest.mark.parametrize(

@@ -9,12 +9,12 @@ import pytest
 
 from forge.app.watch import LabWatcher
 from forge.render.problems import error_text
-from forge.spec.load import load, load_text
+from forge.spec.load import load
 from forge.spec.problems import ConfigErrors
 from forge.spec.rules.paths import used_paths
 from forge.spec.show import config, show
 from tests.forge.kit import fake_lab
-from tests.forge.spec.reading import HEAD
+from tests.forge.spec.reading import HEAD, load_text
 from tests.forge.spec.test_model import EVERYTHING
 
 BASE = """\

@@ -6,10 +6,9 @@ import pytest
 import yaml
 
 from forge.host.files import LabFiles
-from forge.spec.load import load_text
 from forge.spec.show import config
 from forge.stack.template import TemplateFailed, render_file
-from tests.forge.spec.reading import HEAD, KnownFiles, problems, told
+from tests.forge.spec.reading import HEAD, KnownFiles, load_text, problems, told
 from tests.kit.guides import blocks
 
 LISTS = "  lists: {l: [{name: a, n: 1.10, in: [x, y]}, {name: b, n: 2, in: []}], none: []}\n"

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from forge.spec.files import NoFiles
-from forge.spec.load import load_text
 from forge.spec.rules.template_uses import find, render_static
-from tests.forge.spec.reading import HEAD, KnownFiles
+from tests.forge.spec.reading import HEAD, KnownFiles, load_text
 
 TEXT = (
     HEAD

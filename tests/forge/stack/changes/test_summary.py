@@ -2,9 +2,9 @@
 
 import pytest
 
-from forge.spec.load import load_text
 from forge.stack.changes.summary import summary
 from tests.forge.kit.compose import HEAD
+from tests.forge.spec.reading import load_text
 
 
 @pytest.mark.parametrize(

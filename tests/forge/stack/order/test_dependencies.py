@@ -6,9 +6,9 @@ import pytest
 
 from forge.plan.resources import StepResource
 from forge.plan.values import Desired, Key, Need
-from forge.spec.load import load_text
 from forge.spec.model import Environment
 from forge.stack.order.dependencies import with_dependencies
+from tests.forge.spec.reading import load_text
 
 FILE = """
 apiVersion: forge.praxis.dev/v1alpha1

@@ -3,10 +3,9 @@
 import pytest
 
 from forge.plan.values import Desired, Key
-from forge.spec.load import load_text
 from forge.stack.order.dependencies import with_dependencies
 from forge.stack.order.flatten import flatten
-from tests.forge.spec.reading import HEAD, problems
+from tests.forge.spec.reading import HEAD, load_text, problems
 
 FILE = ".forge/runtime/out/b.yaml"
 TRUE = "{type: exec, command: ['true']}"

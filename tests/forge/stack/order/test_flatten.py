@@ -7,9 +7,9 @@ from pathlib import Path
 from forge.host.files import LabFiles
 from forge.plan.resources import StepResource
 from forge.plan.values import Key
-from forge.spec.load import load_text
 from forge.spec.model import Environment
 from forge.stack.order.flatten import flatten
+from tests.forge.spec.reading import load_text
 
 FILE = """\
 apiVersion: forge.praxis.dev/v1alpha1

@@ -6,9 +6,9 @@ from forge.host.files import LabFiles
 from forge.kinds.load_balancer import METALLB
 from forge.plan.resources import BalancerResource
 from forge.plan.values import Desired, Key, Need
-from forge.spec.load import load_text
 from forge.stack.order.dependencies import with_dependencies
 from forge.stack.order.flatten import flatten
+from tests.forge.spec.reading import load_text
 
 FILE = """
 apiVersion: forge.praxis.dev/v1alpha1

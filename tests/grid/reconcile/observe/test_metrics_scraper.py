@@ -17,8 +17,9 @@ from grid.crd.base import EndpointTls
 from grid.crd.network import read_network
 from grid.crd.provider import MetricsConfig, read_provider
 from grid.reconcile.observe.metrics_parser import MAX_BYTES
-from grid.reconcile.observe.metrics_scraper import ProviderProbe, ProviderScraper, provider_probes, session
+from grid.reconcile.observe.metrics_scraper import ProviderProbe, ProviderScraper, session
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
+from grid.reconcile.observe.probe_settings import provider_probes
 from grid.scoring.concurrency import SUSTAINED_SCRAPES
 from grid.scoring.health import HealthThresholds, ProbeResult, ProviderPhase
 from grid.scoring.signals import Signals

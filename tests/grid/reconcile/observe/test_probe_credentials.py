@@ -10,8 +10,9 @@ from aiohttp.test_utils import RawTestServer
 
 from grid.crd.base import SecretRef
 from grid.crd.provider import read_provider
-from grid.reconcile.observe.metrics_scraper import ProviderScraper, provider_probes, session
+from grid.reconcile.observe.metrics_scraper import ProviderScraper, session
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
+from grid.reconcile.observe.probe_settings import provider_probes
 from tests.grid.kit.observed_states import NOW, lab, settle, with_provider
 from tests.grid.kit.resources import provider
 from tests.kit.certs import Authority, server_context

@@ -12,8 +12,9 @@ from grid.crd.provider import MetricsConfig, read_provider
 from grid.kube.api import ENDPOINT_SLICE, SERVICE
 from grid.reconcile.decide.pipeline import ReconcileState, decide
 from grid.reconcile.observe.metrics_parser import read_exposition
-from grid.reconcile.observe.metrics_scraper import ProviderScraper, provider_probes, session
+from grid.reconcile.observe.metrics_scraper import ProviderScraper, session
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
+from grid.reconcile.observe.probe_settings import provider_probes
 from grid.reconcile.observe.replica_load import ReplicaHistory, combine, concurrency, with_counters
 from grid.reconcile.observe.replicas import ReplicaFinder, ready_addresses, service_name
 from tests.grid.kit.fake_kube import FakeKube

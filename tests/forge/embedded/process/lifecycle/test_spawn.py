@@ -89,7 +89,7 @@ def test_a_relative_path_resolves_from_the_working_directory(tmp_path: Path) -> 
 def test_a_child_dies_with_its_parent() -> None:
     script = (
         "import os, signal, sys\n"
-        "from forge.embedded.process import spawn\n"
+        "from forge.embedded.process.lifecycle import spawn\n"
         "child = spawn.start('web', [sys.executable, '-c', 'import signal; signal.pause()'], dict(os.environ), '/')\n"
         "print(child.pid, flush=True)\n"
         "signal.pause()\n"
@@ -120,7 +120,7 @@ def test_a_child_does_not_run_if_its_pidfd_cannot_be_opened(tmp_path: Path) -> N
     """Descriptors suffice for the pipes but not for the pidfd. The child must not run unmonitored."""
     script = (
         "import os, resource, sys\n"
-        "from forge.embedded.process import spawn\n"
+        "from forge.embedded.process.lifecycle import spawn\n"
         "from forge.errors import OperationFailed\n"
         "before = len(os.listdir('/proc/self/fd'))\n"
         "for limit in range(4, 40):\n"

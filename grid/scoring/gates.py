@@ -1,3 +1,0 @@
-"""A backward-compatible alias of the module `grid.scoring.constraints`."""
-
-from grid.scoring.constraints import *  # noqa: F403
