@@ -52,11 +52,11 @@ $(TOOLS): $(READY) requirements/dev.txt
 	@$(call install,$(REPAIR) -r requirements/dev.txt,--compile-bytecode)
 	@rm $@.unfinished && touch $@
 
-lab: $(READY) ## start the lab and run the failover scenario
-	@$(BIN)/grid-e2e run --config environments/grid-edge/forge.yaml --runtime $(LAB_RUNTIME) --only failover --keep
+lab: $(READY) ## start the lab and run the failover scenario; ARGS=--delete-data allows any edit
+	@$(BIN)/grid-e2e run --config environments/grid-edge/forge.yaml --runtime $(LAB_RUNTIME) --only failover --keep $(ARGS)
 
 lab-down: $(READY) ## delete the lab
-	@$(BIN)/praxis-forge --config environments/grid-edge/forge.yaml down
+	@$(BIN)/praxis-forge --config environments/grid-edge/forge.yaml down -v
 
 image: ## build the container image (the lab builds it by itself)
 	docker build -f grid/deploy/Containerfile -t praxis-grid/praxis:dev \

@@ -115,7 +115,8 @@ def bring_up(lab: GridLab, console: Console, cancel: threading.Event, *, quiet: 
         console.print(f"repairing {line}", style="yellow", markup=False)
     console.print("bringing the lab up" + "; --verbose shows each step" * quiet)
     started = time.monotonic()
-    lab.forge.run_attached("up", quiet=quiet, cancel=cancel)
+    flags = ["--delete-data"] if lab.deletes_data else []
+    lab.forge.run_attached("up", "--for-tests", *flags, quiet=quiet, cancel=cancel)
     if quiet:
         console.print(f"the lab is up after {time.monotonic() - started:.0f} s")
     return drift

@@ -120,6 +120,9 @@ Inputs = Annotated[
     list[str] | None, typer.Option("--set", metavar="INPUT=VALUE", help="Set one of spec.inputs.")
 ]
 Keep = Annotated[bool, typer.Option("--keep", help="Leave the lab running afterwards.")]
+DeleteData = Annotated[
+    bool, typer.Option("--delete-data", help="Also apply edits that delete data of a lab that is up.")
+]
 Verbose = Annotated[
     bool, typer.Option("-v", "--verbose", help="Print Forge's steps, and the evidence of passed steps.")
 ]
@@ -166,6 +169,7 @@ def run(  # noqa: PLR0913 - one for each flag
     ] = None,
     repeat: Annotated[int, typer.Option(min=1, max=1000, metavar="N", help="Run the scenarios N times.")] = 1,
     keep: Keep = False,
+    delete_data: DeleteData = False,
     verbose: Verbose = False,
     out: Out = Path("e2e-report"),
     bound: Bounds = None,
@@ -183,7 +187,7 @@ def run(  # noqa: PLR0913 - one for each flag
     needs_fleet = any(scenario.on_fleet for scenario in chosen)
     required = tuple(scenario.name for scenario in chosen)
     job = _Job(scenarios, keep, verbose, out, bounds, needs_fleet=needs_fleet, required=required)
-    _execute(GridLab(config.absolute(), runtime, name, tuple(inputs or ())), job)
+    _execute(GridLab(config.absolute(), runtime, name, tuple(inputs or ()), delete_data), job)
 
 
 @main.command()
@@ -199,6 +203,7 @@ def soak(  # noqa: PLR0913 - one for each flag
     name: Name = None,
     inputs: Inputs = None,
     keep: Keep = False,
+    delete_data: DeleteData = False,
     verbose: Verbose = False,
     out: Out = Path("e2e-report"),
     bound: Bounds = None,
@@ -211,7 +216,7 @@ def soak(  # noqa: PLR0913 - one for each flag
         raise typer.BadParameter("it must be a number from 0.5 to 720", param_hint="'--minutes'")
     bounds = _bounds(bound or ())
     job = _Job(lambda _: rounds.soak(seed, minutes), keep, verbose, out, bounds, rate, needs_fleet=True)
-    _execute(GridLab(config.absolute(), runtime, name, tuple(inputs or ())), job)
+    _execute(GridLab(config.absolute(), runtime, name, tuple(inputs or ()), delete_data), job)
 
 
 @main.command()
@@ -237,6 +242,7 @@ def bench(  # noqa: PLR0913 - one for each flag
     name: Name = None,
     inputs: Inputs = None,
     keep: Keep = False,
+    delete_data: DeleteData = False,
     verbose: Annotated[bool, typer.Option("-v", "--verbose", help="Print Forge's steps.")] = False,
     out: Out = Path("e2e-report"),
 ) -> None:
@@ -246,7 +252,7 @@ def bench(  # noqa: PLR0913 - one for each flag
     """
     from e2e.bench import command
 
-    lab = GridLab(config.absolute(), runtime, name, tuple(inputs or ()))
+    lab = GridLab(config.absolute(), runtime, name, tuple(inputs or ()), delete_data)
     router_command = command.read_router(router)
     names = ",".join(only) if only else None
     batches = command.choose(names, seeds, trace, has_router=bool(router_command))

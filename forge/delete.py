@@ -19,29 +19,31 @@ from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import FOUND_FILE, Object, ObjectRef, StepOutput
-from forge.plan.resources import AuthorityResource, SecretResource
+from forge.plan.resources import AuthorityResource, SecretResource, ServiceResource
 from forge.plan.restarts.live_update import STOP_GRACE_S
 from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Key, Observed, Owner
 
 
-def service(live: Observed, context: ApplyContext) -> None:
+def service(live: Observed, context: ApplyContext, successor: ServiceResource | None = None) -> None:
     """Remove a service, after checking the deletion policy against the files that the service has now.
 
     The files are listed again because the service may have written its first data since the plan was made.
+    On the embedded runtime, a *successor* gets them, unless `--replace` has asked for a fresh start.
     """
-    if context.deletions.discards_layers and losses.has_layers(context.host.runtime):
-        may_hold_data = False
-    else:
-        # Listing the files that a container wrote is slow. It is skipped if the user has already accepted the
-        # loss of this service's data.
-        is_accepted = context.deletions.accepts_loss_of(live.key)
-        may_hold_data = is_accepted or bool(context.host.written_files(live))
-    context.deletions.check(Deletion(str(live.key), live.owner == context.owner, may_hold_data))
-    if context.is_live_update:
-        context.host.remove_service(live, STOP_GRACE_S)
-    else:
-        report_forced_end(live.key, context.host.remove_service(live), context.note)
+    policy, host = context.deletions, context.host
+    has_layers = losses.has_layers(host.runtime)
+    heir = None if has_layers or str(live.key) in policy.replaced else successor
+    # Listing the files that a container wrote is slow, so it is skipped if they make no difference.
+    is_accepted = (has_layers and policy.discards_layers) or policy.accepts_loss_of(live.key)
+    lost = () if is_accepted else host.written_files(live)
+    if heir is not None:
+        lost = losses.covered_files(lost, heir)
+    policy.check(Deletion(str(live.key), live.owner == context.owner, holds_data=bool(lost)))
+    grace_s = STOP_GRACE_S if context.is_live_update else None
+    forced_end = host.remove_service(live, grace_s, keeps_files=heir is not None)
+    if not context.is_live_update:
+        report_forced_end(live.key, forced_end, context.note)
 
 
 def service_at_once(live: Observed, context: ApplyContext) -> None:
@@ -158,12 +160,10 @@ def requested_objects(
     kube = context.kube(cluster)
     for ref in with_data(refs, kube):
         if kube.get(*ref.address) is not None:
-            context.deletions.check(_requested(str(ref), cluster))
+            context.deletions.check(
+                Deletion(str(ref), is_ours=False, holds_data=True, cluster=cluster, is_requested=True)
+            )
     return kube.delete(refs, cancel=cancel)
-
-
-def _requested(name: str, cluster: str) -> Deletion:
-    return Deletion(name, is_ours=False, holds_data=True, cluster=cluster, is_requested=True)
 
 
 def pods(refs: Collection[ObjectRef], kube: Kube, context: ApplyContext, grace_s: int | None) -> bool:
@@ -265,7 +265,7 @@ def step_file(step: Key, output: StepOutput, context: ApplyContext) -> None:
 
 def before_overwrite(path: str, cluster: str, context: ApplyContext) -> None:
     """Check the deletion policy before a step overwrites a file that this lab did not write."""
-    context.deletions.check(_requested(losses.file_name(path), cluster))
+    context.deletions.check(Deletion(losses.file_name(path), is_ours=True, holds_data=True, cluster=cluster))
 
 
 def before_undo(output: StepOutput, cluster: str, context: ApplyContext) -> None:

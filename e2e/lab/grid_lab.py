@@ -64,12 +64,13 @@ class LabUnavailable(Exception):
 
 @dataclass
 class GridLab:
-    """Access to a running lab. The public fields are Forge's --config, --runtime, --name and --set."""
+    """Access to a running lab. The public fields are Forge's flags, from --config to --delete-data."""
 
     config: Path
     runtime: str | None = None
     name: str | None = None
     inputs: tuple[str, ...] = ()
+    deletes_data: bool = False
     _relay: RequestRelay | None = None
     _lock: threading.Lock = field(default_factory=threading.Lock)
 

@@ -15,8 +15,10 @@ spec:
     # With a size, a volume is a disk of its own, which can lose power.
     - name: sync-default
       size: 256m
+      keep: false
     - name: sync-always
       size: 256m
+      keep: false
   lists:
     servers: [sync-default, sync-always]
   services:

@@ -26,15 +26,17 @@ from forge.api.runner import OnEvent, Runner
 from forge.api.timeline import Timeline
 from forge.api.traffic import Traffic
 from forge.api.waiting import poll
-from forge.app import clusters, down, evidence, secrets, services, stacks, status, stop, up
+from forge.app import clusters, down, evidence, secrets, services, stacks, status, up
 from forge.app import lab as labs
 from forge.app.logs.bundle import export_logs
 from forge.app.logs.follow import LabLogs, LogRequest
 from forge.app.monitor.monitor import Monitor
+from forge.app.retention import Retention
 from forge.app.run_options import DEFAULT_PARALLEL, DEFAULTS, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.host import command
 from forge.host.ignored_folders import make_ignored_folder
+from forge.plan.data_safety.deletion_policy import UP
 from forge.plan.faults.records import FaultTarget, TargetType
 from forge.plan.interfaces.host import LogLine
 from forge.plan.reports.status import LabStatus
@@ -183,29 +185,33 @@ class Lab:
         runtime = ("--runtime", self._lab.options.runtime) if self._lab.options.runtime else ()
         return [sys.executable, "-P", "-m", "forge", *self._lab.selecting_flags, *runtime, *arguments]
 
-    def up(self, *, keep_data: bool = False, on_event: OnEvent | None = None) -> None:
+    def up(self, *, keep_data: bool = True, on_event: OnEvent | None = None) -> None:
         """Create or update the lab, and end all faults.
 
-        With *keep_data*, it raises an error instead of applying an edit that may delete data, and does not
-        run an unchanged one-off job again.
+        With *keep_data*, it raises an error for an edit that `praxis-forge up` refuses because it deletes
+        data, and does not run an unchanged one-off job again. `keep_data=False` is `up --delete-data`.
         """
+        self._bring_up(UP, on_event, deletes_data=not keep_data, repeats_one_offs=not keep_data)
+
+    def _bring_up(self, command: str, on_event: OnEvent | None = None, **settings: Any) -> None:
+        """Run `up` under the deletion policy of *command*, with *settings* as fields of `RunOptions`."""
         self._lab.reject_attachment("bring a lab up")
-        use_case = stop.start if keep_data and self.is_up else up.up
         with self._fault._repairing():
             self._runner.apply(
-                lambda listener, cancel, options: use_case(
-                    self._lab, listener, cancel, replace(options, repeats_one_offs=not keep_data)
+                lambda listener, cancel, options: up.up(
+                    self._lab, listener, cancel, replace(options, **settings), command
                 ),
                 on_event,
             )
 
-    def down(self, *, on_event: OnEvent | None = None) -> None:
-        """Remove the lab, if it is up, as `praxis-forge down` does. Volumes with `keep` stay."""
+    def down(self, *, volumes: bool = False, on_event: OnEvent | None = None) -> None:
+        """Remove the lab, as `praxis-forge down` does. Named volumes stay, unless *volumes* asks for `-v`."""
         self._lab.reject_attachment("remove a lab")
         self.close()
+        retention = Retention(deletes_declared=volumes)
         self._runner.apply(
             lambda listener, cancel, options: down.down(
-                self._lab, listener, cancel, parallel=options.parallel, request=options
+                self._lab, listener, cancel, parallel=options.parallel, request=options, retention=retention
             ),
             on_event,
         )

@@ -33,7 +33,7 @@ def held_names(lab: LocatedLab, observed: Mapping[Key, Observed]) -> dict[str, s
     A volume can have several, if the lab has run with different Compose files or variables. If neither a
     label nor a record gives a name, the volume has the placeholder `UNKNOWN_NAME`.
     """
-    earlier = kept_data.read(lab.state_dir)
+    records = kept_data.own(lab.state_dir)
     in_this_lab = {}
     with suppress(ForgeError):  # `down` must work with a damaged file
         in_this_lab = read_overrides(lab.state_dir).volume_names
@@ -44,7 +44,7 @@ def held_names(lab: LocatedLab, observed: Mapping[Key, Observed]) -> dict[str, s
             held[key.name] = {live.compose_name}
         elif key.name in in_this_lab:
             held[key.name] = in_this_lab[key.name]
-        elif earlier and earlier.made_by.get(live.id) == live.made_by:
+        elif earlier := next((one for one in records if one.made_by.get(live.id) == live.made_by), None):
             held[key.name] = earlier.compose_names.get(key.name) or {UNKNOWN_NAME}
         else:
             held[key.name] = {UNKNOWN_NAME}

@@ -24,6 +24,7 @@ from forge.app.compose_project import (
 )
 from forge.app.compose_volumes import names_to_remember
 from forge.app.journal import Journal
+from forge.app.kept_volumes import secret_digests
 from forge.app.lab import DIRECTORY, NAMED_LABS, LocatedLab, now
 from forge.app.live_services import services_to_remove
 from forge.app.observed import ObservedState, observe_lab
@@ -37,6 +38,7 @@ from forge.app.retention import (
     remember_kept,
     spared_volumes,
     state_of_kept,
+    unseen_volumes,
     with_earlier_data,
 )
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
@@ -107,7 +109,7 @@ def down(
         return None
     factories = request.factories(lab, state.owner)
     if dry_run:
-        plan, _ = _plan(lab, _with_all_volumes(lab, state), factories, retention=retention)
+        plan, _ = _plan(lab, _with_all_volumes(lab, state, retention), factories, retention=retention)
         require_services_in_files(lab, plan)
         for one_off in _one_offs(state, factories):
             listener.note(f"{one_off.key}, which `run` has left, is removed too")
@@ -132,7 +134,7 @@ def down(
         # A suspended lab is resumed first. Undo commands need a running lab, and a frozen process cannot shut
         # down gracefully.
         thaw(journal, factories)
-        state = _with_all_volumes(lab, journal.state)
+        state = _with_all_volumes(lab, journal.state, retention)
         plan, observed = _plan(lab, state, factories, retention=retention)
         # The cleanup after `test` skips this check, because it removes only what the test has created.
         if retention.older is None:
@@ -146,16 +148,20 @@ def down(
             delete.one_off(one_off, state.owner, factories.host(state.runtime), DeletionPolicy(DOWN))
         kept = {change.key: observed[change.key] for change in plan.kept}
         compose_names = names_to_remember(lab, kept, is_down_v=retention.deletes_declared)
-        outcome = _run(lab, state, plan, observed, _Removal(listener, cancel, parallel, factories, grace_s))
+        unseen = unseen_volumes(lab, state, observed)
+        how = _Removal(listener, cancel, parallel, factories, grace_s)
+        outcome = _run(lab, state, plan, observed, how, has_kept_data=bool(plan.kept or unseen))
         if outcome.is_complete and state.runtime:
-            remember_kept(lab, state, plan, observed, retention, compose_names)
+            names = [key.name for key in kept if key.kind == "secret"]
+            secrets = secret_digests(factories.adapters(state.runtime), names)
+            remember_kept(lab, state, plan, observed, compose_names, secrets, unseen=unseen)
         return plan, outcome
 
 
 def _state(lab: LocatedLab, retention: Retention) -> State | None:
     state = lab.store.read()
     if state is None and retention.deletes_declared:
-        return state_of_kept(lab)
+        return state_of_kept(lab, retention)
     return state
 
 
@@ -163,8 +169,8 @@ def _one_offs(state: State, factories: RuntimeFactories) -> Sequence[Observed]:
     return factories.host(state.runtime).one_offs(state.owner) if state.runtime else ()
 
 
-def _with_all_volumes(lab: LocatedLab, state: State) -> State:
-    return with_earlier_data(lab, _with_moved_volumes(lab, state))
+def _with_all_volumes(lab: LocatedLab, state: State, retention: Retention) -> State:
+    return with_earlier_data(lab, _with_moved_volumes(lab, state), retention)
 
 
 def _former_root(lab: LocatedLab, state: State, home: Path) -> Path:
@@ -186,7 +192,8 @@ def _with_moved_volumes(lab: LocatedLab, state: State) -> State:
         return state
     for key, record in state.resources.items():
         if is_named_volume(key) and Path(record.name).is_absolute():
-            state = state.with_record(replace(record, name=str(lab.state_dir / "volumes" / key.name)))
+            moved = lab.state_dir / "volumes" / Path(record.name).name
+            state = state.with_record(replace(record, name=str(moved)))
     return state
 
 
@@ -296,7 +303,8 @@ def _plan(
             proposed.append(replace(change, cause=f"{change.cause}, because {spared[change.key]}"))
         else:
             proposed.append(change)
-    changes = LossFinder(live, {}, observed).mark(_with_keys_kept(proposed, observed))
+    with_keys = _with_keys_kept(proposed, observed, unseen_volumes(lab, state, observed))
+    changes = LossFinder(live, {}, observed).mark(with_keys)
     removed = [change for change in changes if change.verb is Verb.REMOVE]
     kept = tuple(change for change in changes if change.verb is Verb.KEEP)
 
@@ -305,9 +313,12 @@ def _plan(
     return Plan(name, state.runtime, actions, kept), observed
 
 
-def _with_keys_kept(changes: Sequence[Change], observed: Mapping[Key, Observed]) -> Iterator[Change]:
-    """Yield the changes, but keep generated secrets and CA keys if any volume is kept."""
-    volumes = [change.key for change in changes if change.verb is Verb.KEEP and change.key.traits.is_storage]
+def _with_keys_kept(
+    changes: Sequence[Change], observed: Mapping[Key, Observed], unseen: Sequence[str]
+) -> Iterator[Change]:
+    """Yield the changes, but keep generated secrets and CA keys beside any kept or *unseen* volume."""
+    kept = [change.key for change in changes if change.verb is Verb.KEEP and change.key.traits.is_storage]
+    volumes = [*kept, *unseen]
     for change in changes:
         if volumes and change.key.kind in _OPENS_DATA and not observed[change.key].kept:
             yield Change(Verb.KEEP, change.key, f"the data in {volumes[0]} may need it")
@@ -321,9 +332,11 @@ def _announce(lab: LocatedLab, state: State, plan: Plan, listener: RunListener, 
     listener.plan(plan)
     for change in plan.kept:
         listener.note(f"keeping {change.key}: {change.cause}")
-    if plan.kept and traits_of(state.runtime).has_volumes:
-        ways = "" if retention.deletes_declared else "`praxis-forge down -v`, or "
-        listener.note(f"to delete kept data, run {ways}`{state.runtime} volume rm NAME`")
+    ways = [] if retention.deletes_declared else ["`praxis-forge down -v`"]
+    if traits_of(state.runtime).has_volumes:
+        ways.append(f"`{state.runtime} volume rm NAME`")
+    if ways and any(change.key.traits.is_storage for change in plan.kept):
+        listener.note(f"to delete kept data, run {', or '.join(ways)}")
     owned = {change.key.name for change in (action.change for action in plan.actions)}
     for path in state_cleanup.runtime_entries(lab.store, state.kept):
         if not path.name.startswith(".") and path.name not in (*owned, "certs"):
@@ -359,6 +372,8 @@ def _run(
     plan: Plan,
     observed: dict[Key, Observed],
     how: _Removal,
+    *,
+    has_kept_data: bool,
 ) -> RunOutcome:
     """Carry out the plan of `down`, and delete the lab's state if nothing is left but kept data.
 
@@ -369,7 +384,7 @@ def _run(
     journal.begin_operation("down", state.runtime, state.allocation)
     deletions = DeletionPolicy(DOWN)
     if not state.runtime:
-        state_cleanup.delete_state(lab.store, state.kept, has_kept_data=False)
+        state_cleanup.delete_state(lab.store, state.kept, has_kept_data=has_kept_data)
         return RunOutcome((), {}, {}, {})
     journal.activity.begin("down", len(plan.actions))
     outcome = _remove(lab, journal, plan, observed, deletions, how)
@@ -388,7 +403,7 @@ def _run(
         journal.end_operation("failed")
         return replace(outcome, skipped=dict.fromkeys(left, "it reappeared while `down` ran"))
     unmerge(lab, state.owner, how.listener.note)
-    state_cleanup.delete_state(lab.store, state.kept, has_kept_data=bool(plan.kept))
+    state_cleanup.delete_state(lab.store, state.kept, has_kept_data=has_kept_data)
     registry.unregister(state.owner.environment_id)
     return outcome
 

@@ -171,8 +171,8 @@ class Journal:
             self._put(replace(before, depends_on=desired.depends_on))
 
     def mark_refused(self, key: Key, name: str) -> None:
-        """Record the name of data that `up` has refused to delete, so that the next plan warns about it."""
-        self._change(key, lambda record: replace(record, refused=(*record.refused, name)))
+        """Record the name of data that `up` has refused to delete, so that the next plan lists it."""
+        self._change(key, lambda record: replace(record, refused=tuple(sorted({*record.refused, name}))))
 
     def mark_ready(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, ready=True, pending=False, at=self._now()))

@@ -67,6 +67,9 @@ class RunOptions:
         builds: If False, use the images that exist, however old, as `--no-build` asks.
         stay_up_s: An upper limit on how long programs without a probe must stay up in the final wait, for a
             caller that then tests them itself.
+        deletes_data: If True, `up` may delete the data that its plan lists, as `--delete-data` asks.
+        takes_over: If True, mount a volume that another folder has kept, or whose generated secret is gone.
+        is_test: If True and the lab is down, it gets empty volumes of its own, which `down` deletes.
     """
 
     parallel: int = DEFAULT_PARALLEL
@@ -85,6 +88,9 @@ class RunOptions:
     stay_up_s: float = math.inf
     reach: Reach = WHOLE_REACH
     builds: bool = True
+    deletes_data: bool = False
+    takes_over: bool = False
+    is_test: bool = False
 
     def factories(self, lab: LocatedLab, owner: Owner) -> RuntimeFactories:
         """Return the functions that open a runtime's host and adapters, and cache them by runtime name."""

@@ -6,13 +6,14 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
+from forge.app import kept_volumes
 from forge.app import lab as labs
 from forge.app.compose_project import reject_project_variable
 from forge.app.compose_volumes import volume_under_second_name
 from forge.app.faults.ending import restore_fault
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab
-from forge.app.reconcile import suspension
+from forge.app.reconcile import suspension, volumes_for_tests
 from forge.app.reconcile.apply_plan import apply_plan
 from forge.app.reconcile.held_ports import held_ports
 from forge.app.reconcile.link_sync import unsupported_link
@@ -20,15 +21,17 @@ from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
 from forge.app.reconcile.subnet import with_reserved_subnet
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
+from forge.app.same_command import up_command
 from forge.app.user_folders import folder_in_use
 from forge.errors import ForgeError, Unhealthy
 from forge.notes import WarningNote
-from forge.plan.data_safety.deletion_policy import TEST, UP, UP_SERVICES, DeletionPolicy
+from forge.plan.data_safety.deletion_policy import FLAG, TEST, UP, UP_SERVICES, DeletionPolicy
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Owner, Plan, Verb
 from forge.state.model import State
+from forge.state.overrides import save_before_tests
 from forge.threads import IMPORT_LOCK
 
 _TAKES_PORTS = (Verb.CREATE, Verb.START, Verb.REPLACE)
@@ -39,14 +42,30 @@ def plan(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = DEF
     state = lab.store.read()
     if state is not None and state.suspension is not None:
         note("the lab is suspended, so it looks stopped to this plan; `up` resumes it and plans again")
-    prepared = _prepare(lab, state, note, request)
-    missing = _unsupported(prepared) or _missing_tool(prepared) or _risk_to_data(prepared, note)
+    if state is None and request.is_test:
+        state = lab.store.read_or_new(_lock_name(lab))
+    prepared = _prepare_command(lab, state, note, request)
+    policy = _policy(prepared, request, UP)
+    missing = _rejection(prepared, note, request, policy)
     if missing is not None:
         note(WarningNote(f"{missing.what}: {missing.why}; `up` will refuse to start"))
+    if refused := policy.refused_changes(prepared.plan):
+        keys = ", ".join(str(change.key) for change in refused)
+        note(WarningNote(f"this deletes data of {keys}, so it needs `{policy.up_command} {FLAG}`"))
     _preflight(lab, prepared, note)
     for warning in prepared.restarts.outdated(state.resources if state else {}, prepared.plan.actions):
         note(WarningNote(warning))
     return prepared
+
+
+def _policy(prepared: PreparedPlan, request: RunOptions, command: str) -> DeletionPolicy:
+    is_up = DeletionPolicy(command).is_up
+    return DeletionPolicy(
+        command,
+        deletes_data=is_up and request.deletes_data,
+        replaced=request.replace if is_up else (),
+        up_command=up_command(prepared.lab, prepared.desired_state.loaded, request if is_up else None),
+    )
 
 
 def require_applicable(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
@@ -55,9 +74,19 @@ def require_applicable(prepared: PreparedPlan, note: Callable[[str], None]) -> N
     The reasons are a resource that the host cannot run, a missing tool, or a volume or folder that holds
     other data. Whether the command may delete data is checked separately, by `DeletionPolicy`.
     """
-    rejection = _unsupported(prepared) or _missing_tool(prepared) or _risk_to_data(prepared, note)
-    if rejection is not None:
+    if rejection := _rejection(prepared, note, DEFAULTS, DeletionPolicy()):
         raise rejection
+
+
+def _rejection(
+    prepared: PreparedPlan, note: Callable[[str], None], request: RunOptions, policy: DeletionPolicy
+) -> ForgeError | None:
+    return (
+        _unsupported(prepared)
+        or _missing_tool(prepared)
+        or _risk_to_data(prepared, note)
+        or kept_volumes.rejection(prepared, policy, takes_over=request.takes_over)
+    )
 
 
 def _preflight(lab: LocatedLab, prepared: PreparedPlan, note: Callable[[str], None]) -> None:
@@ -145,14 +174,14 @@ def up(
     with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set, if_suspended=is_whole):
         resume_if_suspended(lab, listener.note, cancel, request)
         state = lab.store.read_or_new(name)
-        prepared = _prepare(lab, state, listener.note, request, pull=cancel)
+        prepared = _prepare_command(lab, state, listener.note, request, command, pull=cancel)
         listener.plan(prepared.plan)
-        deletions = DeletionPolicy(command).admit(prepared.plan)
-        require_applicable(prepared, listener.note)
+        deletions = _policy(prepared, request, command).admit(prepared.plan)
+        if rejection := _rejection(prepared, listener.note, request, deletions):
+            raise rejection
         _preflight(lab, prepared, listener.note)
-        same_runtime = replace(lab, options=replace(lab.options, runtime=prepared.plan.runtime))
-        plan_again = partial(_prepare, same_runtime, note=lambda _: None, request=request)
-        prepared = with_reserved_subnet(prepared, plan_again)
+        prepared = with_reserved_subnet(prepared, _plan_again(prepared, request))
+        _before_volumes(prepared, request, command, listener.note)
         return apply_plan(
             prepared,
             deletions,
@@ -166,6 +195,21 @@ def up(
             stay_up_s=request.stay_up_s,
             on_applied=listener.applied,
         )
+
+
+def _before_volumes(
+    prepared: PreparedPlan, request: RunOptions, command: str, note: Callable[[str], None]
+) -> None:
+    """Save and fetch what belongs to kept volumes, now that nothing refuses the plan."""
+    if request.takes_over:
+        prepared.lab.store.prepare()
+        kept_volumes.take_over_secrets(prepared)
+    if prepared.state is None or not prepared.state.test_suffix:
+        return
+    save_before_tests(prepared.lab.state_dir)
+    has_own = any(not volume.keep for volume in prepared.desired_state.spec.spec.volumes)
+    if has_own and command == UP and not request.is_test:
+        note("tests started this lab, on volumes that `down` deletes; the next `up` has your kept data again")
 
 
 def resume_if_suspended(
@@ -200,6 +244,28 @@ def _lock_name(lab: LocatedLab) -> str:
     if state is not None and state.resources:
         return state.owner.environment
     return lab.load().environment.metadata.name
+
+
+def _prepare_command(
+    lab: LocatedLab,
+    state: State | None,
+    note: Callable[[str], None],
+    request: RunOptions,
+    command: str = "plan",
+    pull: Cancel | None = None,
+) -> PreparedPlan:
+    """Plan a command, on volumes of its own if it starts the lab for tests."""
+    if state is not None:
+        is_up = command in (UP, UP_SERVICES)
+        state = volumes_for_tests.marked(lab, state, is_test=request.is_test, is_up=is_up)
+    prepared = _prepare(lab, state, note, request, pull)
+    return volumes_for_tests.with_usual_names(prepared, _plan_again(prepared, request))
+
+
+def _plan_again(prepared: PreparedPlan, request: RunOptions) -> Callable[[State], PreparedPlan]:
+    lab = prepared.lab
+    same_runtime = replace(lab, options=replace(lab.options, runtime=prepared.plan.runtime))
+    return partial(_prepare, same_runtime, note=lambda _: None, request=request)
 
 
 def _prepare(

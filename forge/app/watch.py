@@ -42,7 +42,7 @@ class LabWatcher:
     """Runs `up` for `up --watch`, and tracks the files whose change should trigger the next run.
 
     The user has asked only for the first run. A run that a save triggers may therefore delete no data except
-    the containers' writable layers, and does not repeat `--replace`.
+    the containers' writable layers, and does not repeat flags such as `--delete-data`.
 
     While only live-update sources change, the state and the adapters are kept between runs, with what they
     have cached about the clusters, nodes and images.
@@ -107,7 +107,9 @@ class LabWatcher:
         finally:
             run.ended.set()
             self._command = SAVE
-            self._options = replace(self._options, replace=(), repeats_one_offs=False)
+            self._options = replace(
+                self._options, replace=(), deletes_data=False, takes_over=False, repeats_one_offs=False
+            )
         if _is_lab_as_recorded(outcome):
             self._known_state = self._lab.store.read()
         return plan, outcome

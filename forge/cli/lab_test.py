@@ -112,7 +112,7 @@ class LabTest:
             return exit_code(error)
 
     def _up(self, cancel: SignalCancel, *, keep_data: bool = False) -> None:
-        options = replace(self.options, wait=True, repeats_one_offs=not keep_data)
+        options = replace(self.options, wait=True, repeats_one_offs=not keep_data, is_test=True)
 
         def bring_up(listener: RunListener, stop: SignalCancel) -> tuple[Plan, RunOutcome]:
             if isinstance(self.command, OneOff):

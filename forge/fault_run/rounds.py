@@ -80,7 +80,7 @@ class Rounds:
         self.scripts: Collection[Path] = ()
         self._may_restart = may_restart
         self._began = time.time()
-        self._runner = Runner(located, replace(options, repeats_one_offs=False))
+        self._runner = Runner(located, replace(options, repeats_one_offs=False, is_test=True))
         self._timeline = Timeline(self._runner, logs_unaffected_clients=False)
         self._mounts: dict[str, MountWatch] = {}
         self.kept_images: frozenset[Key] = frozenset()

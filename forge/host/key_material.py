@@ -9,6 +9,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from forge import atomic
 from forge.host.keystore import disk
 from forge.host.keystore.layout import KeyStoreLayout
 from forge.host.secrets import SecretStore
@@ -43,6 +44,25 @@ def follow_move(state_dir: Path, old_root: Path, new_root: Path) -> None:
         if not Path(record.directory).is_relative_to(new_root) or old_root.is_relative_to(new_root):
             folders = tuple(map(moved, record.folders))
             leaves.write(name, replace(record, directory=moved(record.directory), folders=folders))
+
+
+def copy_secret(name: str, source: Path, target: Path) -> None:
+    """Copy a secret from one state directory to another, if the first has it and the second does not.
+
+    Raises OperationFailed FG0770.
+    """
+    theirs, ours = KeyStoreLayout(source, time.time), KeyStoreLayout(target, time.time)
+    record = theirs.secret_records.read(name)
+    value = SecretStore(theirs).read(name)
+    path = ours.secrets / name / "value"
+    if record is None or value is None or path.exists():
+        return
+    try:
+        disk.make_folder(path.parent, 0o700)
+        ours.secret_records.write(name, record)
+        atomic.write(path, value, disk.PRIVATE)
+    except OSError as error:
+        raise disk.cannot_write(path, error) from error
 
 
 class DiskMaterial:

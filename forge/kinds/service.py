@@ -277,7 +277,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     # running.
     _ensure_platform(resource, context)
     if change.verb is Verb.REPLACE and observed is not None:
-        delete.service(observed, context)
+        delete.service(observed, context, successor=resource)
     try:
         return context.host.create_service(
             desired.key, resource, context.owner, desired.fingerprint, context.cancel

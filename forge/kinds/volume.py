@@ -11,7 +11,7 @@ from typing import Final
 from forge import delete
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.resources import DiskResource
-from forge.plan.services.volumes import DISPOSABLE, KEEP, declared_size, volume_location
+from forge.plan.services.volumes import declared_size, retention_of, volume_location
 from forge.plan.values import Change, Desired, Key, Observed
 from forge.spec.model import Environment
 
@@ -23,7 +23,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
         Desired(
             Key(KIND, volume.name),
             volume_location(volume, spec.metadata.name, context),
-            KEEP if volume.keep else DISPOSABLE,
+            retention_of(volume.keep),
             DiskResource(volume.size or 0, volume.tmpfs) if volume.size or volume.tmpfs else None,
             in_place=True,
         )

@@ -145,11 +145,6 @@ def _reject_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mappi
 
 def _conflict_hint(wanted: Desired, live: Observed, owner: Owner) -> str:
     is_same_name = live.owner is not None and live.owner.environment == owner.environment
-    if wanted.key.traits.is_storage and is_same_name:
-        return (
-            "set `keep: true` on it to reuse its data; to start empty, run `praxis-forge down -v` "
-            f"or delete {wanted.name} yourself"
-        )
     setting = "spec.runtime.clusterPrefix" if wanted.key.traits.is_cluster else "metadata.name"
     hint = f"run this lab beside it with `--name NAME`, change {setting}, or remove the existing one yourself"
     if is_same_name or (live.owner is None and wanted.key.traits.is_cluster):

@@ -338,6 +338,9 @@ class Change:
     Attributes:
         data_loss: A phrase that describes the stored data which the action deletes.
         lost: The names of the volumes, objects or files that hold that data.
+        reruns_hook: True if an unchanged Helm release is upgraded because a hook runs a rebuilt image.
+        routine_losses: The names in `lost` that `up` deletes without `--delete-data`.
+        needs_consent: True if `up` refuses the action unless the user has accepted its loss.
         is_loss_conditional: The data is deleted only if a value that is computed during the run has changed.
         layer_files: The paths of the lost files, if they are all in a container's writable layer.
         only_restarts: True if a step is unchanged, so that only its workloads restart and it is not applied
@@ -352,6 +355,9 @@ class Change:
     is_loss_conditional: bool = field(default=False, compare=False)
     only_restarts: bool = field(default=False, compare=False)
     layer_files: tuple[str, ...] = field(default=(), compare=False)
+    reruns_hook: bool = field(default=False, compare=False)
+    routine_losses: tuple[str, ...] = field(default=(), compare=False)
+    needs_consent: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -90,6 +90,15 @@ class Loaded:
         return replicas
 
     @property
+    def protected_volumes(self) -> set[str]:
+        """The volumes that `down -v` must keep because forge.yaml itself gives them `keep: true`."""
+        protected = set()
+        for index, volume in enumerate(self.environment.spec.volumes):
+            if volume.keep and not self.source.is_from_compose(("spec", "volumes", index, "keep")):
+                protected.add(volume.name)
+        return protected
+
+    @property
     def private_inputs(self) -> dict[str, str]:
         """The values of the inputs and Compose variables in use, except inputs with `secret: false`."""
         public = {entry.name for entry in self.environment.spec.inputs if entry.secret is False}

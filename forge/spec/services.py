@@ -126,7 +126,11 @@ class NamedVolume(SpecModel):
     """Storage that services mount by name. It survives every replacement of a service."""
 
     name: Label = Field(description="Name, unique in the file. On the engine it is <environment>_<name>.")
-    keep: Flag = Field(default=False, description="Whether it outlives `down`, for the next `up` to reuse.")
+    keep: Flag | None = Field(
+        default=None,
+        description="By default, `down` keeps it and `down -v` deletes it. With true, it outlives "
+        "`down -v` too, and tests use it. With false, `down` deletes it.",
+    )
     size: Annotated[Size, AfterValidator(_disk_size)] | None = Field(
         default=None,
         description="Makes it an ext4 disk of this size, such as 256m or 1g, for `fault power-loss` and "

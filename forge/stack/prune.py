@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from forge import delete
 from forge.notes import WarningNote
+from forge.plan.data_safety.losses import list_files
 from forge.plan.data_safety.ownership import APPLIED_BY, annotation, is_owned
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
@@ -20,6 +21,7 @@ from forge.stack.coredns import remove_zone
 from forge.stack.exec.undo import run_undos
 from forge.stack.helm.client import uninstall
 from forge.stack.helm.handover import ReleaseObjects
+from forge.stack.objects import foreign_data
 from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.objects.handover import without_forge_marks
 from forge.stack.objects.other_labs import lab_of, other_lab, others_in
@@ -93,6 +95,7 @@ def remove_all(key: Key, dropped: ApplyIntent, context: ApplyContext) -> None:
     Objects and outputs that another step has taken over stay.
     """
     run_undos(_unshared(key, dropped.outputs, context), context)
+    foreign_data.note_stateful_sets(dropped.objects, str(key.cluster), context)
     for release in dropped.releases:
         uninstall(release, str(key.cluster), context)
     if dropped.objects or dropped.outputs:
@@ -124,21 +127,39 @@ def _keep_own_and_unmark_others(
 
 
 def _delete(refs: Collection[ObjectRef], cluster: str, context: ApplyContext) -> None:
-    """Delete the lab's objects, except a Namespace in which another lab has something."""
+    """Delete the lab's objects, except a Namespace in which another lab has something.
+
+    In an existing cluster, `down` also keeps a Namespace that holds someone else's data.
+    """
     kube = context.kube(cluster)
-    doomed = []
+    doomed, kept = [], []
+    unlabelled: list[ObjectRef] = []
     for ref in refs:
         is_namespace = ref.identity[:2] == ("", "Namespace")
         theirs = others_in(ref.name, kube, context.owner) if is_namespace else None
+        foreign: list[ObjectRef] = []
+        if is_namespace and context.deletions.is_teardown and foreign_data.is_shared(cluster, context):
+            foreign, own = foreign_data.data_in(ref, kube, context.owner)
+            if foreign and not theirs:
+                unlabelled += own
         if theirs:
             context.progress(WarningNote(f"keeping {ref}: another lab has {theirs[0]} in it"))
-            kube.patch(*ref.address, without_forge_marks(context.owner))
+        elif foreign:
+            listed = list_files(list(map(str, foreign)))
+            context.note(WarningNote(f"keeping {ref}: it holds {listed}, which the lab did not make"))
+        if theirs or foreign:
+            kept.append(ref)
         else:
             doomed.append(ref)
     if doomed:
         count = "an object that is" if len(doomed) == 1 else f"{len(doomed)} objects that are"
         context.progress(f"removing {count} no longer declared")
         delete.own_objects(doomed, cluster, context)
+    if unlabelled:
+        delete.known_objects(unlabelled, cluster, context, context.cancel)
+    for ref in kept:
+        kube.patch(*ref.address, without_forge_marks(context.owner))
+        kube.patch(*ref.address, {"metadata": {"annotations": {foreign_data.MADE_BY_STEPS: None}}})
 
 
 def _unshared(key: Key, outputs: Collection[StepOutput], context: ApplyContext) -> list[StepOutput]:

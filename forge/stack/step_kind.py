@@ -23,7 +23,7 @@ from forge.plan.interfaces.resource_kind import (
 from forge.plan.objects import CommandEdit
 from forge.plan.resources import Driver, StepResource
 from forge.plan.step_traits import has_passed, runs_a_command
-from forge.plan.values import Change, Desired, Key, Observed, Recorded, Verb
+from forge.plan.values import PENDING, Change, Desired, Key, Observed, Phase, Recorded, Verb
 from forge.spec.expression import evaluate_when
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import render_static
@@ -35,6 +35,7 @@ from forge.stack.exec.commands import first_captures
 from forge.stack.exec.undo import is_lost, run_undos, undo_replaced
 from forge.stack.expand import expand_resource
 from forge.stack.objects.cluster_view import ClusterView
+from forge.stack.objects.foreign_data import noting_new_objects
 from forge.stack.order.dependencies import reruns
 from forge.stack.order.flatten import flatten, keys_before
 from forge.stack.prune import prune, remove_all
@@ -43,6 +44,8 @@ from forge.stack.run import run
 from forge.stack.template import scope
 
 KIND: Final = "step"
+_CHANGED_STACKS = "changed stacks"
+"""An entry of `ApplyContext.cache`. Its other keys are the names of clusters, which have no space."""
 _MARGIN_S = 60.0
 """Seconds added to a step's own timeout, to allow for rendering, connecting and applying."""
 
@@ -159,7 +162,9 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     first_captures(resource.cluster, context)  # before this step replaces its record
     undo_replaced(resource, view, context)
     watches = _watch_edits(desired, view, context) if runs_a_command(desired) else {}
-    done = run(str(desired.key), resource, context, view, identity, recreate=change.verb is Verb.REPLACE)
+    context = replace(context, is_untouched=_untouched_check(change, desired, observed, context))
+    with noting_new_objects(resource.cluster, context):
+        done = run(str(desired.key), resource, context, view, identity, recreate=change.verb is Verb.REPLACE)
     edits: tuple[CommandEdit, ...] = ()
     for cluster, watch in watches.items():
         # The command may have restarted the API server, and must not run again for that.
@@ -186,6 +191,32 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         left,
         edits,
     )
+
+
+def _untouched_check(
+    change: Change, desired: Desired, observed: Observed | None, context: ApplyContext
+) -> Callable[[], bool]:
+    """Return `ApplyContext.is_untouched` for a step, and remember if the step changes its stack."""
+    key = desired.key
+    stack = key.name.rpartition("/")[0]
+    changed_stacks: set[str] = context.cache.setdefault(_CHANGED_STACKS, set())
+    is_same = observed is not None and observed.fingerprint == desired.fingerprint
+    is_finished = observed is not None and (observed.phase is Phase.PRESENT or observed.detail == PENDING)
+    if change.verb is not Verb.UPDATE or change.reruns_hook or not (is_same and is_finished):
+        changed_stacks.add(stack)
+
+    def is_untouched() -> bool:
+        if stack in changed_stacks:
+            return False
+        # The plan could not look for drift if the cluster was stopped.
+        records = {one: record for one, record in context.records().items() if one.cluster == key.cluster}
+        steps = {one: record for one, record in records.items() if one.kind == KIND}
+        checked = check_drift(
+            str(key.cluster), steps, context.desired, context.lab, (), all_records=context.records().values()
+        )
+        return dict(checked).get(key) == steps[key]
+
+    return is_untouched
 
 
 def _watch_edits(desired: Desired, view: ClusterView, context: ApplyContext) -> dict[str, EditWatch]:

@@ -59,6 +59,8 @@ class State:
             releases.
         file: The name of the lab file in `root`; empty from earlier releases.
         suspension: Set from the start of a `suspend` until the lab runs again.
+        test_suffix: None unless tests started the lab. Its volumes without `keep` then go at `down`, and have
+            this suffix, if any, to set them apart from kept ones.
     """
 
     owner: Owner
@@ -74,6 +76,7 @@ class State:
     root: str = ""
     suspension: Suspension | None = None
     file: str = ""
+    test_suffix: str | None = None
 
     @property
     def is_stopped(self) -> bool:
@@ -155,6 +158,7 @@ def to_json(state: State) -> dict[str, Any]:
         "kept": list(state.kept),
         **({"home": state.home, "root": state.root} if state.home else {}),
         **({"file": state.file} if state.file else {}),
+        **({} if state.test_suffix is None else {"testSuffix": state.test_suffix}),
         **({"faults": [fault_json(fault) for fault in state.faults]} if state.faults else {}),
         **({"suspension": _suspension_json(state.suspension)} if state.suspension else {}),
         "network": {
@@ -192,6 +196,7 @@ def from_json(
         home=str(document.get("home", "")),
         root=str(document.get("root", "")),
         file=str(document.get("file", "")),
+        test_suffix=str(document["testSuffix"]) if "testSuffix" in document else None,
         faults=tuple(map(parse_fault, document.get("faults", ()))),
         suspension=_suspension(document["suspension"]) if "suspension" in document else None,
         allocation=_allocation(network),

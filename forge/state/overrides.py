@@ -6,6 +6,7 @@ state.json.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 
 from pydantic import BaseModel, Field, ValidationError
@@ -20,6 +21,9 @@ OVERRIDES_FILE = "secrets/_overrides.json"
 
 It cannot clash with a secret, whose name cannot start with an underscore.
 """
+
+
+_BEFORE_TESTS = "secrets/_overrides.before-tests.json"
 
 
 class Overrides(BaseModel, defer_build=True):
@@ -59,6 +63,21 @@ def read_overrides(state_dir: Path) -> Overrides:
     except (OSError, ValidationError):
         hint = "delete it, then rerun `up` with your --name and --set flags"
         raise OperationFailed("FG0201", f"cannot read {path}", hint=hint, changed=False) from None
+
+
+def save_before_tests(state_dir: Path) -> None:
+    """Save the `--set` values that go with kept data, before a lab of tests adds its own."""
+    copy = state_dir / _BEFORE_TESTS
+    if copy.exists():
+        return
+    with suppress(OSError):  # the next write of the state reports a full disk
+        copy.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        atomic.write(copy, read_overrides(state_dir).model_dump_json(exclude_defaults=True).encode())
+
+
+def restore_after_tests(state_dir: Path) -> None:
+    with suppress(FileNotFoundError):
+        (state_dir / _BEFORE_TESTS).replace(state_dir / OVERRIDES_FILE)
 
 
 def forget_compose_flags(state_dir: Path) -> bool:

@@ -15,7 +15,6 @@ runs `python -m forge.testing` to leave in its place. It shares the lock on `use
 from __future__ import annotations
 
 import fcntl
-import hashlib
 import json
 import os
 import subprocess
@@ -37,7 +36,8 @@ from forge.app.retention import Retention, existing_volumes
 from forge.app.run_options import DEFAULTS
 from forge.app.systems import system_of
 from forge.errors import ForgeError, OperationFailed
-from forge.state.lock import host_directory
+from forge.plan.data_safety.deletion_policy import TEST, UP
+from forge.state.tested import sharing_folder
 
 Say = Callable[[str], None]
 _WATCHDOG = ("/bin/sh", "-c", 'read _ || exec "$@"', "sh", sys.executable, "-P", "-m", "forge.testing")
@@ -67,7 +67,7 @@ class SharedLab:
         This also starts a watchdog process, which cleans up if this one is killed. Raises OperationFailed
         FG0205 if the folder for the locks cannot be used.
         """
-        folder = host_directory() / "tests" / hashlib.sha256(bytes(lab.state_dir)).hexdigest()[:16]
+        folder = sharing_folder(lab.state_dir)
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             users = os.open(folder / "users", os.O_RDWR | os.O_CREAT, 0o600)
@@ -132,7 +132,7 @@ class SharedLab:
                 volumes, even those that `down` would keep.
         """
         lab = self._lab
-        up = up or lab.up
+        up = up or self._up
         if not system_of(self._located).traits.is_declared:
             # Forge does not restart the crashed containers of an attached project, so they are checked before
             # each test.
@@ -154,6 +154,9 @@ class SharedLab:
         else:
             up(keep_data=True)
         self._is_ready = True
+
+    def _up(self, *, keep_data: bool = False) -> None:
+        self._lab._bring_up(TEST if keep_data else UP, repeats_one_offs=not keep_data, is_test=True)
 
     def begin_command(self) -> None:
         """Record the active faults before a test command, so that `leave` restores any new ones.

@@ -87,7 +87,7 @@ NAMED = frozenset({(None, "cluster/east")})
     ("policy", "deletion", "code"),
     [
         pytest.param(DeletionPolicy("up", NAMED), DATA, None, id="up, as planned"),
-        pytest.param(DeletionPolicy("up"), DATA, "FG0875", id="up, not in the plan"),
+        pytest.param(DeletionPolicy("up"), DATA, "FG0874", id="up, not in the plan"),
         pytest.param(DeletionPolicy("up"), REQUESTED, None, id="up, a delete step"),
         pytest.param(DeletionPolicy("down"), DATA, None, id="down"),
         pytest.param(DeletionPolicy("start", NAMED), DATA, "FG0874", id="start, even as planned"),

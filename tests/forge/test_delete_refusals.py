@@ -80,7 +80,7 @@ def test_who_may_delete(name):
     action = ACTIONS[name]
     done = "allowed" if name in ("new key", "helm", "overwrite", "undo") else "deleted"
     assert (attempt(action, "down"), attempt(action, "start")) == (done, "FG0874")
-    assert attempt(action, "up") == (done if name in ("delete step", "overwrite") else "FG0875")
+    assert attempt(action, "up") == (done if name in ("delete step", "service") else "FG0874")
     if name in ("service", "new key", "delete step", "file"):
         assert attempt(action, "start", has_data=False) == done
     if name in ("service", "service at once", "volume", "unsynced data", "cluster", "secret"):

@@ -61,7 +61,7 @@ def test_pruning_an_owner_of_data_is_announced_and_left_to_up(lab, chain):
     assert "FG0874" in lab.forge("stack", "apply", "east", "app", check=2).stderr
     assert reference(lab, kind)["uid"]
     assert f"may delete the data in {kind} " in lab.forge("plan").stdout
-    lab.forge("up")
+    lab.forge("up", "--delete-data")
     assert not reference(lab, kind)["uid"]
 
 

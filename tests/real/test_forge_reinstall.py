@@ -1,6 +1,8 @@
 """A release that was never deployed is installed again, with real helm on a real API server."""
 
 import json
+import shlex
+from base64 import b64decode
 
 import pytest
 
@@ -304,34 +306,29 @@ def test_turning_off_a_hook_keeps_the_password_that_an_earlier_hook_has_made(lab
 
 
 @BOTH_HELMS
-def test_a_changed_password_beside_a_claim_is_named_with_the_revision_that_has_it(lab):
+def test_the_printed_command_shows_the_password_to_pin(lab):
     lab.write("chart/templates/secret.yaml", SECRET % ("", GENERATED))
     lab.write("chart/templates/claim.yaml", CLAIM % ("rows", ""))
-    assert "helm has changed" not in lab.up(f"{HELM}, awaitReady: false").stderr
-    first = lab.get("secret/db")
+    lab.up(f"{HELM}, awaitReady: false")
+    first = b64decode(lab.get("secret/db")).decode()
 
-    said = " ".join(lab.up(f"{HELM}, awaitReady: false, values: {{a: 2}}").stderr.split())
-    assert f"helm has changed v in Secret {lab.namespace}/db" in said
-    assert first in lab.cluster.run(*said.partition("(`")[2].partition("`")[0].split())
+    lab.configure(f"{HELM}, awaitReady: false, values: {{a: 2}}")
+    said = " ".join(lab.forge("up", check=2).stderr.split())
+    command = said.partition("which `praxis-forge ")[2].partition("`")[0]
+    assert lab.forge(*shlex.split(command)).stdout == first
     assert first not in said
-    assert lab.get("secret/db") not in said
-
-    never = "type: wait, resource: cm/absent, namespace: NS, condition: exists, timeout: 1s"
-    lab.configure(f"{HELM}, awaitReady: false, values: {{a: 3}}", never)
-    error = " ".join(lab.forge("up", check=6).stderr.split()).partition("FG0736")[2]
-    assert "revision 2 still has it" in error
-    assert "revision 1 an earlier one" in error
 
 
 @pytest.mark.long
 @BOTH_HELMS
-def test_helms_timeout_repeats_that_a_password_has_changed(lab):
+def test_an_installation_that_timed_out_keeps_its_password(lab):
     lab.write("chart/templates/secret.yaml", SECRET % ("", GENERATED))
     lab.write("chart/templates/claim.yaml", CLAIM % ("rows", ""))
     lab.configure(f"{HELM}, wait: true, timeout: 8s")
-    assert "helm has changed" not in lab.forge("up", check=6).stderr
-    error = " ".join(lab.forge("up", check=6).stderr.split()).partition("FG0758")[2]
-    assert "revision 1 still has it" in error
+    lab.forge("up", check=6)
+    first = lab.get("secret/db")
+    assert "FG0880" in lab.forge("up", check=2).stderr
+    assert lab.get("secret/db") == first
 
 
 @pytest.mark.long
@@ -343,7 +340,8 @@ def test_helms_timeout_repeats_that_a_password_has_changed(lab):
         pytest.param([PASSWORD + "  key-{{ .Values.a }}: b2xk\n", CLAIM % ("rows", "")], id="other keys"),
     ],
 )
-def test_there_is_no_warning_if_no_data_can_be_locked_out(lab, templates):
+def test_helm_upgrades_if_no_data_can_be_locked_out(lab, templates):
     lab.write("chart/templates/db.yaml", "---\n".join(templates))
     lab.up(f"{HELM}, awaitReady: false, values: {{a: 1}}")
-    assert "helm has changed" not in lab.up(f"{HELM}, awaitReady: false, values: {{a: 2}}").stderr
+    lab.up(f"{HELM}, awaitReady: false, values: {{a: 2}}")
+    assert lab.get("cm/a") == '{"a":2}'

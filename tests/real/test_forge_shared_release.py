@@ -54,5 +54,5 @@ def test_an_earlier_step_does_not_silently_delete_the_claim_of_a_later_one(lab):
     lab.up(step("none"), step("west"))
     uid = lab.get("pvc/rows", ".metadata.uid")
     lab.configure(step("other"), step("west"))
-    assert "FG0875" in lab.forge("up", check=None).stderr
+    assert "FG0874" in lab.forge("up", check=None).stderr
     assert lab.get("pvc/rows", ".metadata.uid") == uid

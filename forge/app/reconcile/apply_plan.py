@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Protocol
 
 from forge import catalog
+from forge.app import kept_volumes
 from forge.app.compose_volumes import record_names
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab, now
@@ -28,7 +29,7 @@ from forge.app.reconcile.masking import RunMasking
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.restarts.code_recorder import CodeRecorder
 from forge.app.shutdown import service_dependencies
-from forge.errors import ForgeError, Unhealthy
+from forge.errors import ForgeError
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import SAVE, DeletionPolicy
 from forge.plan.facts import RuntimeFacts
@@ -39,6 +40,7 @@ from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
 from forge.plan.reports.run import ActionEvent, RunOutcome
+from forge.plan.services.volumes import is_named_volume
 from forge.plan.values import Desired, Key, Owner, Phase, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.state.registry import RegistryEntry, register
@@ -139,7 +141,8 @@ def apply_plan(  # noqa: PLR0913 - independent options
     with closing(awaiting.jobs):
         outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
     outcome = awaiting.services.conclude(events.without_tasks(outcome), note)
-    _repeat_suspects(tools.suspects, outcome)
+    kept_volumes.advise_on_failed_jobs(prepared, outcome, journal.state.owner)
+    kept_volumes.record_use(prepared, journal.state)
     _clear_restored_faults(journal, prepared, outcome)
     warnings = [*prepared.restarts.outdated(journal.state.resources), *map(masking.text, awaiting.remarks)]
     if outcome.is_complete:
@@ -151,15 +154,6 @@ def apply_plan(  # noqa: PLR0913 - independent options
     if not no_op or outcome.failed:
         _record_outcome(journal, outcome)
     return replace(plan, desired=executor.desired), outcome
-
-
-def _repeat_suspects(suspects: Iterable[tuple[str, str]], outcome: RunOutcome) -> None:
-    """Put a step's warning in front of the hint of its own error, and of each failed wait in its cluster."""
-    for step, warning in suspects:
-        for key, error in outcome.failed.items():
-            is_in_cluster = step.startswith(f"step/{key.cluster}/")
-            if str(key) == step or (is_in_cluster and isinstance(error, Unhealthy)):
-                error.hint = f"{warning}; otherwise {error.hint}" if error.hint else warning
 
 
 def _started_on_demand(prepared: PreparedPlan) -> list[str]:
@@ -234,6 +228,9 @@ def _is_no_op(prepared: PreparedPlan) -> bool:
     # A state without a key file is from an earlier release and has unkeyed hashes, so it must be written
     # again.
     if not prepared.lab.store.key_path.exists():
+        return False
+    saved = prepared.lab.store.read() if any(map(is_named_volume, prepared.plan.desired)) else state
+    if saved is None or saved.test_suffix != state.test_suffix:  # this `up` takes the lab over from tests
         return False
     return state.last_operation.outcome == "done" and (state.runtime, state.allocation) == (
         desired_state.runtime,

@@ -71,10 +71,11 @@ def plan_changes(
         if change.key in replaced:
             final.append(Change(Verb.REPLACE, change.key, _REQUESTED))
         elif change.key in hooked:
-            final.append(replace(change, cause=f"{change.cause}; upgrades, because a hook runs the image"))
+            cause = f"{change.cause}; upgrades, because a hook runs the image"
+            final.append(replace(change, cause=cause, reruns_hook=True))
         else:
             final.append(replace(change, only_restarts=change.key in restarting))
-    with_losses = LossFinder(live, desired, observed, clusters.view_of).mark(final, forced)
+    with_losses = LossFinder(live, desired, observed, clusters.view_of, replaced).mark(final, forced)
     return with_losses, frozenset(forced)
 
 

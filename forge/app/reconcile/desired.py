@@ -149,7 +149,10 @@ def plan_context(
     files = adapters.files.within(spec.spec.root) if _reads_files(spec) else None
     key = b"" if state is None else state.key
     platform = os.environ.get(DEFAULT_PLATFORM_VARIABLE) or None
-    return PlanContext(str(lab.root), str(lab.state_dir), runtime, allocation, facts, files, key, platform)
+    suffix = "" if state is None else state.test_suffix or ""
+    return PlanContext(
+        str(lab.root), str(lab.state_dir), runtime, allocation, facts, files, key, platform, suffix
+    )
 
 
 def _reads_files(spec: Environment) -> bool:

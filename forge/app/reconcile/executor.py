@@ -12,7 +12,7 @@ from forge import catalog
 from forge.app.journal import Journal
 from forge.app.shutdown import Shutdown
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
-from forge.plan.data_safety.deletion_policy import DeletionPolicy, NotAnnounced
+from forge.plan.data_safety.deletion_policy import DeletionPolicy, DeletionRefused
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.host import Host
@@ -52,7 +52,7 @@ class ExecutorContext:
         is_live_update: Returns whether a service's image changes by a live update in this run.
         note: Prints a warning.
         grace_s: If set, the seconds that a service gets to stop, in place of its own grace period.
-        crashing_pods, suspects: As in `ApplyContext`.
+        crashing_pods: As in `ApplyContext`.
     """
 
     host: Host
@@ -70,7 +70,6 @@ class ExecutorContext:
     note: Callable[[str], None] = lambda _: None
     grace_s: float | None = None
     crashing_pods: Callable[[str], Mapping[str, str]] = lambda _: {}
-    suspects: list[tuple[str, str]] = field(default_factory=list)
 
 
 class Executor:
@@ -151,7 +150,7 @@ class Executor:
     def _recording_rejections(self, key: Key) -> Iterator[None]:
         try:
             yield
-        except NotAnnounced as rejection:
+        except DeletionRefused as rejection:
             self._journal.mark_refused(key, rejection.name)
             raise
 
@@ -292,7 +291,6 @@ class Executor:
             note=self._tools.note,
             desired=self.desired,
             crashing_pods=self._tools.crashing_pods,
-            suspects=self._tools.suspects,
         )
 
 

@@ -11,8 +11,9 @@ from threading import Event
 from forge.app.observed import ObservedState
 from forge.plan.data_safety import losses
 from forge.plan.data_safety.losses import Loss
+from forge.plan.fingerprint import has_other_key
 from forge.plan.objects import StepOutput
-from forge.plan.resources import AuthorityResource, SecretResource, StepResource
+from forge.plan.resources import AuthorityResource, SecretResource, ServiceResource, StepResource
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
 from forge.stack.changes import losses as step_losses
 from forge.stack.objects.cluster_view import ClusterView
@@ -25,6 +26,7 @@ class LossFinder:
 
     Args:
         view_of: Returns a `ClusterView` for a cluster's name, or None if it is not running or has no steps.
+        replaced: The resources that `--replace` names.
     """
 
     def __init__(
@@ -33,12 +35,14 @@ class LossFinder:
         desired: Mapping[Key, Desired],
         observed: Mapping[Key, Observed],
         view_of: Callable[[str], ClusterView | None] = lambda _: None,
+        replaced: Collection[Key] = (),
     ) -> None:
         self._live = live
         self._desired = desired
         self._observed = observed
         self._view_of = view_of
         self._new_clusters: set[str] = set()
+        self._replaced = replaced
 
     def mark(self, changes: Iterable[Change], forced: Collection[Key] = ()) -> tuple[Change, ...]:
         """Return the changes, each annotated with the data that it would delete.
@@ -67,13 +71,20 @@ class LossFinder:
         ]
 
         def of_service(change: Change) -> list[Loss]:
-            host = self._live.host
-            loss = losses.service_loss(change, host.written_files(self._observed[change.key]), host.runtime)
+            loss = losses.service_loss(change, self._lost_files(change), self._live.host.runtime)
             return [] if loss is None else [loss]
 
         with ThreadPoolExecutor() as pool:
             results = pool.map(of_service, leaving)
             return {change.key: found for change, found in zip(leaving, results, strict=True)}
+
+    def _lost_files(self, change: Change) -> Collection[str]:
+        host = self._live.host
+        files = host.written_files(self._observed[change.key])
+        if losses.has_layers(host.runtime) or change.verb is Verb.REMOVE or change.key in self._replaced:
+            return files
+        successor = self._desired[change.key].resource
+        return losses.covered_files(files, successor) if isinstance(successor, ServiceResource) else ()
 
     def _of_key(self, key: Key) -> Iterator[Loss]:
         resource = self._desired[key].resource
@@ -106,13 +117,32 @@ class LossFinder:
             declared = frozenset()  # it goes with the old cluster, before another step can take them over
         elif change.verb is Verb.REPLACE:  # it runs its undo command first
             declared = frozenset(output for output in declared if not output.is_undo)
-        yield from step_losses.dropped_outputs(record, declared, self._live.lab)
+        undos = {losses.undo_name(output) for output in record.outputs if output.is_undo}
+        # After the loss of the fingerprint key, every step looks edited.
+        is_edited = not self._has_lost_a_step_like(change.key) and not has_other_key(record, self._live.key)
+        for loss in step_losses.dropped_outputs(record, declared, self._live.lab):
+            yield replace(loss, is_routine=is_edited and loss.name in undos)
         step = self._desired[change.key].resource if change.key in self._desired else None
         if isinstance(step, StepResource) and "{{" in step.step.model_dump_json():
             for output in record.outputs:
                 if output.is_undo and output in declared:
                     phrase = "if a value in its command changes, its undo command may delete data"
-                    yield Loss(losses.undo_name(output), phrase, is_conditional=True)
+                    yield Loss(losses.undo_name(output), phrase, is_conditional=True, is_routine=True)
+
+    def _has_lost_a_step_like(self, step: Key) -> bool:
+        """Whether the stack of *step* has fewer steps of its type than before.
+
+        A step's key is its position, so this is what tells a removed step from an edited one that has moved.
+        """
+
+        def stack_and_type(key: Key) -> tuple[str, str]:
+            stack, _, numbered = key.name.rpartition("/")
+            return stack, numbered.partition("-")[2]
+
+        def count(keys: Iterable[Key]) -> int:
+            return sum(key.kind == step.kind and stack_and_type(key) == stack_and_type(step) for key in keys)
+
+        return count(self._desired) < count(self._live.recorded)
 
     def _dropped_objects(self, change: Change, record: Recorded) -> Iterator[Loss]:
         if change.verb not in _MAY_DELETE or change.key not in self._observed or not record.objects:

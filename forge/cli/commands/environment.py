@@ -39,6 +39,9 @@ Replace = Annotated[
     list[str] | None,
     Option("--replace", metavar="KEY", help="Recreate a service, a cluster or a step's objects. Repeatable."),
 ]
+DeleteData = Annotated[
+    bool, Option("--delete-data", help="Also apply edits that delete data, such as a cluster or a claim.")
+]
 Rebuild = Annotated[
     bool, Option("--rebuild", help="Build every image in full, also where a live update would do.")
 ]
@@ -106,6 +109,12 @@ def up(
     ] = False,
     quiet: Quiet = False,
     replacements: Replace = None,
+    delete_data: DeleteData = False,
+    take_over: Annotated[
+        bool,
+        Option("--take-over", help="Mount a volume that another folder has kept, or whose secret is gone."),
+    ] = False,
+    for_tests: Annotated[bool, Option("--for-tests", hidden=True)] = False,
     rebuild: Rebuild = False,
     no_build: NoBuild = False,
     build: Annotated[bool, always_so("--build")] = False,
@@ -113,9 +122,9 @@ def up(
 ) -> None:
     """Create or update the lab described in forge.yaml.
 
-    Safe to interrupt and to repeat. Given services, it brings up those and what they need, and removes
-    nothing but their surplus replicas. The lab always runs in the background and changed images are always
-    built, so -d and --build change nothing.
+    Safe to interrupt and to repeat: it refuses an edit that deletes data. Given services, it brings up those
+    and what they need, and removes nothing but their surplus replicas. The lab always runs in the background
+    and changed images are always built, so -d and --build change nothing.
     """
     if names and watch:
         raise typer.BadParameter("--watch follows the whole lab; leave out the services")
@@ -135,9 +144,10 @@ def up(
         from forge.cli.watch import watch_up
 
         with session(flags) as (lab, console):
-            watch_up(
-                lab, console, RunOptions(parallel, timeout, wait=wait), logs=not no_logs, verbose=verbose
+            first_run = RunOptions(
+                parallel, timeout, wait=wait, deletes_data=delete_data, takes_over=take_over
             )
+            watch_up(lab, console, first_run, logs=not no_logs, verbose=verbose)
     request = RunOptions(
         parallel,
         timeout,
@@ -146,6 +156,9 @@ def up(
         wait=wait,
         reach=Reach(with_dependencies=not no_deps, with_unscaled=False),
         builds=not no_build,
+        deletes_data=delete_data,
+        takes_over=take_over,
+        is_test=for_tests,
     )
     _up(flags, request, names or (), verbose=verbose, quiet=quiet)
 
@@ -217,37 +230,42 @@ def down(
         Option(
             "-v",
             "--volumes",
-            help="Also delete a Compose file's named volumes, even after a plain `down`.",
+            help="Also delete the named volumes, even after a plain `down`.",
         ),
+    ] = False,
+    take_over: Annotated[
+        bool, Option("--take-over", help="With -v, also those that another folder has kept under this name.")
     ] = False,
     _always: Annotated[bool, always_so("--remove-orphans")] = False,
     verbose: Annotated[bool, Option("--verbose", help="Also show the plan, progress and timings.")] = False,
 ) -> None:
-    """Remove the lab, with the volumes that it does not keep.
+    """Remove the lab, but keep its named volumes.
 
-    It keeps volumes with `keep: true`, and a Compose file's named ones. Works without a valid forge.yaml.
-    With services, it removes only those, and their anonymous volumes.
+    It deletes a volume with `keep: false`, and those that tests made for themselves. Works without a valid
+    forge.yaml. With services, it removes only those, and their anonymous volumes.
 
-    With -v, it also deletes the named volumes that the chosen Compose files and profiles use, by default
-    those of the last `up`. It keeps mounted folders, an image's VOLUME inside such a folder, and a volume:
+    With -v, it also deletes the named volumes. It keeps mounted folders, an image's VOLUME inside such a
+    folder, a volume with `keep: true` in forge.yaml, and one that another lab uses or has kept. Of the
+    Compose files, by default those of the last `up`, it also keeps a volume:
 
     \b
-    - that is `external`, or has `keep: true` in forge.yaml;
+    - that is `external`;
     - that the chosen files and profiles do not use;
-    - that no lab of this folder is known to have created;
-    - that another lab uses or has kept;
+    - that no lab of this folder, or of one that is gone, is known to have created;
     - that also holds data from a run in which Compose named it differently;
     - whose name your shell and an earlier --set disagree on;
     - that sets `name` in the Compose file, if its earlier names are unknown.
     """
     if names and volumes:
         raise typer.BadParameter("--volumes is for the whole lab; leave it out, or the services")
+    if take_over and not volumes:
+        raise typer.BadParameter("--take-over needs --volumes")
     from forge.app import down as use_case
     from forge.app.retention import Retention
     from forge.cli.progress import Detail
     from forge.cli.runner import run_plan
 
-    retention = Retention(deletes_declared=volumes)
+    retention = Retention(deletes_declared=volumes, takes_over=take_over)
     with session(flags) as (lab, console):
         nothing = f"The lab is not up: there is no state in {lab.state_dir}. See `praxis-forge ls`."
         if volumes:

@@ -34,7 +34,7 @@ from forge.embedded.process.surroundings import environ, nested_mounts
 from forge.embedded.process.surroundings import follow as log_files
 from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host import written_files
-from forge.host.embedded import commands, conflicts, processes, subnet_claims
+from forge.host.embedded import commands, conflicts, own_files, processes, subnet_claims
 from forge.host.embedded.disks import EmbeddedDisks
 from forge.host.embedded.listeners import (
     displaced_listeners,
@@ -232,7 +232,8 @@ class EmbeddedHost:
     ) -> str:
         spec = processes.process_spec(key, wanted, owner, fingerprint, self._settings)
         try:
-            return self._client.create(spec, owner.environment_id, spec.grace_s).id
+            with own_files.restored(self._runtime / wanted.name):
+                return self._client.create(spec, owner.environment_id, spec.grace_s).id
         except OperationFailed as error:
             raise self._with_port_holder(error, wanted) from error
 
@@ -295,15 +296,25 @@ class EmbeddedHost:
         if observed.detail == PAUSED and (status := self._client.status(observed.key.name)) is not None:
             sessions.resume(status)
 
-    def remove_service(self, observed: Observed, grace_s: float | None = None) -> str:
+    def remove_service(
+        self, observed: Observed, grace_s: float | None = None, *, keeps_files: bool = False
+    ) -> str:
         if grace_s is None:
             grace_s = self._grace_s(observed)
         self._resume(observed)
         status = self._client.status(observed.key.name)
         forced_end = ""
-        if status is not None and status.id == observed.id and status.phase is ProcessPhase.RUNNING:
-            forced_end = self._stop(observed, grace_s)
+        if status is not None and status.id == observed.id:
+            # A process between two restarts is stopped too, so that it writes no more files.
+            if status.phase is ProcessPhase.RUNNING or (
+                keeps_files and status.phase is ProcessPhase.STARTING
+            ):
+                forced_end = self._stop(observed, grace_s)
+            if keeps_files:
+                own_files.save(self._runtime / observed.key.name)
         self._client.remove(observed.key.name, observed.id, _scope(observed), grace_s)
+        if not keeps_files:
+            own_files.discard(self._runtime / observed.key.name)
         return forced_end
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:  # noqa: ARG002 - the supervisor uses service names

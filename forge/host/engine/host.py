@@ -220,7 +220,13 @@ class ContainerHost:
     def pause_service(self, observed: Observed) -> None:
         containers.pause(self._engine, observed)
 
-    def remove_service(self, observed: Observed, grace_s: float | None = None) -> str:
+    def remove_service(
+        self,
+        observed: Observed,
+        grace_s: float | None = None,
+        *,
+        keeps_files: bool = False,  # noqa: ARG002 - a container's layer goes with it
+    ) -> str:
         return containers.remove(self._engine, observed, grace_s)
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:

@@ -6,13 +6,14 @@ each single deletion, because some values exist only during a run.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import Final
 
 from forge.errors import NotOurs, UsageError
 from forge.plan.values import Change, Key, Plan
 
+FLAG: Final = "--delete-data"
 UP: Final = "up"
 UP_SERVICES: Final = "up SERVICE"
 SAVE: Final = "up --watch"
@@ -37,8 +38,7 @@ class Deletion:
         is_ours: True if this lab created it.
         holds_data: True if it contains data that the next `up` cannot create again.
         cluster: For a step or a Kubernetes object, the name of its cluster.
-        is_requested: True if forge.yaml itself asks for the deletion, as a `delete` step does. The lab then
-            need not own the target.
+        is_requested: True if a `delete` step asks for the deletion. The lab then need not own the target.
     """
 
     name: str
@@ -48,19 +48,14 @@ class Deletion:
     is_requested: bool = False
 
 
-class NotAnnounced(UsageError):
-    """Raised instead of deleting data that the plan of `up` did not warn about.
+class DeletionRefused(UsageError):
+    """Raised during a run, instead of deleting data that the user has not agreed to lose.
 
-    The next plan includes the warning, so a second `up` can make the deletion.
+    The next plan names that data, so that `up --delete-data` can then delete it.
     """
 
-    def __init__(self, name: str) -> None:
-        super().__init__(
-            "FG0875",
-            f"{name} was not deleted",
-            why="it may hold data, and the plan could not know yet that it would go",
-            hint="read `praxis-forge plan`, which names it now, and run `praxis-forge up` again",
-        )
+    def __init__(self, name: str, what: str, why: str, hint: str) -> None:
+        super().__init__("FG0874", what, why=why, hint=hint)
         self.name = name
 
 
@@ -70,60 +65,77 @@ class DeletionPolicy:
 
     Attributes:
         command: The name of the command, as the user types it, such as `fault restore`.
-        announced: The cluster and name of each resource, object or file whose loss the command's plan has
-            warned about.
+        accepted: The cluster and name of each resource, object or file that the command's plan lists as lost,
+            and that the command may delete.
+        deletes_data: True for `up --delete-data`.
+        replaced: The keys that `--replace` names, which is consent to the loss of their data.
+        up_command: The `up` that goes on after a refusal, once it has the flag that the hint adds.
     """
 
     command: str = "this command"
-    announced: frozenset[tuple[str | None, str]] = frozenset()
+    accepted: frozenset[tuple[str | None, str]] = frozenset()
+    deletes_data: bool = False
+    replaced: Collection[str] = ()
+    up_command: str = "praxis-forge up"
 
     @property
     def is_up(self) -> bool:
         return self.command in (UP, UP_SERVICES)
 
     @property
-    def may_lose_data(self) -> bool:
-        return self.is_up or self.command in _EXIST_TO_DELETE
+    def is_teardown(self) -> bool:
+        return self.command in (DOWN, CLUSTER_DELETE)
 
     @property
     def discards_layers(self) -> bool:
-        """Whether this command may discard a container's writable layer although it may delete no other data.
-
-        That is true only of `up --watch`, which behaves like `docker compose watch`.
-        """
-        return self.command == SAVE
+        """Whether this command may discard a container's writable layer unasked, as Compose does."""
+        return self.is_up or self.command == SAVE
 
     def admit(self, plan: Plan) -> DeletionPolicy:
-        """Check a whole plan, and return a policy that allows the data losses that the plan announces.
+        """Check a whole plan, and return a policy that allows those of its losses that the user has accepted.
 
-        Raises UsageError FG0874 if the plan deletes data and this command may not. A loss that depends on
-        values computed during the run raises nothing here; `check` refuses it if it comes about.
+        Raises UsageError FG0874 if the plan deletes other data. A loss that depends on values computed during
+        the run raises nothing here; `check` refuses it if it comes about.
         """
-        losing = [action.change for action in plan.actions if action.change.data_loss]
-        if self.discards_layers:
-            losing = [change for change in losing if not change.layer_files]
-        likely = [change for change in losing if not change.is_loss_conditional]
-        if likely and not self.may_lose_data:
-            raise self._rejection(map(_describe, likely), changed=False)
-        announced: set[tuple[str | None, str]] = set()
-        for change in losing:
-            announced.update((change.key.cluster, name) for name in change.lost)
-        return replace(self, announced=frozenset(announced))
+        if refused := self.refused_changes(plan):
+            needs_flag = any(change.needs_consent for change in refused)
+            why = "\n".join(f"{change.key}: {change.data_loss}" for change in refused)
+            raise UsageError("FG0874", self._what, why=why, hint=self._hint(needs_flag), changed=False)
+        accepted: set[tuple[str | None, str]] = set()
+        for change in (action.change for action in plan.actions if self.is_up):
+            names = change.lost if self.has_consent(change.key) else change.routine_losses
+            accepted.update((change.key.cluster, name) for name in names)
+        return replace(self, accepted=frozenset(accepted))
+
+    def refused_changes(self, plan: Plan) -> list[Change]:
+        """Return the changes of a plan that delete data which this command may not delete."""
+        return [action.change for action in plan.actions if self._refuses(action.change)]
+
+    def _refuses(self, change: Change) -> bool:
+        if not change.data_loss or change.is_loss_conditional or self.command in _EXIST_TO_DELETE:
+            return False
+        if self.is_up:
+            return change.needs_consent and not self.has_consent(change.key)
+        return not (self.discards_layers and change.layer_files)
+
+    def has_consent(self, key: Key) -> bool:
+        """Whether the user has agreed to lose this resource's data, with `--delete-data` or `--replace`."""
+        is_in_replaced_cluster = key.cluster is not None and str(Key("cluster", key.cluster)) in self.replaced
+        return self.deletes_data or str(key) in self.replaced or is_in_replaced_cluster
 
     def accepts_loss_of(self, key: Key) -> bool:
         """Whether the command may delete this resource whatever data it holds."""
-        is_announced = (key.cluster, str(key)) in self.announced
-        return self.command in _EXIST_TO_DELETE or (self.may_lose_data and is_announced)
+        is_accepted = (key.cluster, str(key)) in self.accepted or str(key) in self.replaced
+        return self.command in _EXIST_TO_DELETE or is_accepted
 
     def check(self, deletion: Deletion) -> None:
         """Check that one deletion is allowed, and raise an error if it is not.
 
-        Raises NotOurs FG0876 if the lab does not own the target. If the target holds data, raises UsageError
-        FG0874 if this command may not delete data, and FG0875 if the plan of `up` did not warn about the
-        loss.
+        Raises NotOurs FG0876 if the lab does not own the target, and DeletionRefused FG0874 if it holds data
+        whose loss the user has not accepted. Even `--delete-data` accepts only what the plan lists.
 
-        A deletion that forge.yaml asks for needs neither ownership nor a warning. Commands whose purpose is
-        to delete, such as `down`, need no warning either.
+        A `delete` step needs neither ownership nor consent. Commands whose purpose is to delete, such as
+        `down`, need no consent either.
         """
         if not deletion.is_ours and not deletion.is_requested:
             raise NotOurs(
@@ -131,21 +143,19 @@ class DeletionPolicy:
             )
         if not deletion.holds_data or self.command in _EXIST_TO_DELETE:
             return
-        if not self.may_lose_data:
-            raise self._rejection([f"{deletion.name} would be deleted or replaced"], changed=None)
-        is_announced = (deletion.cluster, deletion.name) in self.announced
-        if not is_announced and not deletion.is_requested:
-            raise NotAnnounced(deletion.name)
+        is_accepted = (deletion.cluster, deletion.name) in self.accepted or deletion.name in self.replaced
+        if self.is_up and (is_accepted or deletion.is_requested):
+            return
+        what = "`up` has found more data than its plan listed" if self.deletes_data else self._what
+        why = f"{deletion.name} would be deleted or replaced"
+        raise DeletionRefused(deletion.name, what, why, self._hint(needs_flag=True))
 
-    def _rejection(self, reasons: Iterable[str], *, changed: bool | None) -> UsageError:
-        return UsageError(
-            "FG0874",
-            f"`{self.command}` does not make changes that may delete data",
-            why="\n".join(reasons),
-            hint="undo the edit, or accept the loss with `praxis-forge up`",
-            changed=changed,
-        )
+    @property
+    def _what(self) -> str:
+        if self.is_up:
+            return f"`up` does not delete data without {FLAG}"
+        return f"`{self.command}` does not make changes that may delete data"
 
-
-def _describe(change: Change) -> str:
-    return f"{change.key}: {change.data_loss}"
+    def _hint(self, needs_flag: bool) -> str:
+        command = f"{self.up_command} {FLAG}" if needs_flag else self.up_command
+        return f"undo the edit, or accept the loss with `{command}`"

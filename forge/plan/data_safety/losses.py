@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
+from pathlib import PurePosixPath
 from typing import Final
 
 from forge.plan.objects import FILE, ObjectRef, StepOutput
+from forge.plan.resources import ServiceResource
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Change, Key, Observed, Recorded, Verb
 
@@ -33,12 +35,21 @@ class Loss:
         phrase: The text that the plan shows for the loss.
         is_conditional: True if the data is lost only if a value that is computed during the run has changed.
         layer_files: The paths of the lost files, if they are in a container's writable layer.
+        is_routine: True if `up` needs no `--delete-data` for it, as for a container's writable layer.
+        is_guess: True if the cluster is not running, so that only the run can tell whether the data goes.
     """
 
     name: str
     phrase: str
     is_conditional: bool = False
     layer_files: tuple[str, ...] = ()
+    is_routine: bool = False
+    is_guess: bool = False
+
+    @property
+    def needs_consent(self) -> bool:
+        """Whether `up` refuses the whole plan for this loss. An uncertain one is refused during the run."""
+        return not (self.is_routine or self.is_conditional or self.is_guess)
 
 
 def holds_data(ref: ObjectRef) -> bool:
@@ -86,6 +97,15 @@ def has_layers(runtime: str) -> bool:
     return traits_of(runtime).runs_images
 
 
+def covered_files(files: Iterable[str], successor: ServiceResource) -> list[str]:
+    """Return those of an embedded service's own *files* that a mount of its successor takes the place of.
+
+    The successor gets all the others.
+    """
+    targets = [PurePosixPath("/", mount.target) for mount in successor.mounts]
+    return [path for path in files if any(map(PurePosixPath(path).is_relative_to, targets))]
+
+
 def list_files(paths: Sequence[str]) -> str:
     listed = ", ".join(paths[:_SHOWN_FILES])
     if len(paths) > _SHOWN_FILES:
@@ -100,14 +120,10 @@ def service_loss(change: Change, files: Iterable[str], runtime: str) -> Loss | N
         return None
     in_layer = paths if has_layers(runtime) else ()
     phrase = f"deletes what it wrote outside its volumes: {list_files(paths)}"
+    loss = Loss(str(change.key), phrase, layer_files=in_layer, is_routine=bool(in_layer))
     if change.verb is Verb.UPDATE:
-        return Loss(
-            str(change.key),
-            f"if it must be replaced, that {phrase}",
-            is_conditional=True,
-            layer_files=in_layer,
-        )
-    return Loss(str(change.key), phrase, layer_files=in_layer)
+        return replace(loss, phrase=f"if it must be replaced, that {phrase}", is_conditional=True)
+    return loss
 
 
 def resource_loss(key: Key, live: Observed) -> Loss | None:
@@ -137,16 +153,18 @@ def with_losses(
         losses = list(found.get(key, ()))
         if change.verb in (Verb.REMOVE, Verb.REPLACE) and key in observed:
             losses.extend(filter(None, [resource_loss(key, observed[key])]))
-        # The last run refused these deletions, because its plan had not warned about them. This plan warns
-        # about them, so that the next `up` may make them.
+        # The last run refused these deletions, and this plan lists them so that `--delete-data` covers them.
+        # They are conditional, because the user may have undone the edit.
         if change.verb is not Verb.KEEP and key in recorded:
             named = {loss.name for loss in losses}
             refused = [name for name in recorded[key].refused if name not in named]
-            losses.extend(Loss(name, f"may delete {name}") for name in refused)
+            losses.extend(Loss(name, f"may delete {name}", is_conditional=True) for name in refused)
         yield replace(
             change,
             data_loss=", and ".join(dict.fromkeys(loss.phrase for loss in losses)),
             lost=tuple(loss.name for loss in losses),
             is_loss_conditional=bool(losses) and all(loss.is_conditional for loss in losses),
             layer_files=tuple(chain.from_iterable(loss.layer_files for loss in losses)),
+            routine_losses=tuple(loss.name for loss in losses if loss.is_routine),
+            needs_consent=any(loss.needs_consent for loss in losses),
         )

@@ -243,10 +243,13 @@ class Host(Protocol):
         """Freeze a running service. It is then observed as STOPPED, with the detail PAUSED."""
         ...
 
-    def remove_service(self, observed: Observed, grace_s: float | None = None) -> str:
+    def remove_service(
+        self, observed: Observed, grace_s: float | None = None, *, keeps_files: bool = False
+    ) -> str:
         """Stop a service as `stop_service` does, and remove it and its logs, but not its volumes.
 
-        Succeeds if it is already gone.
+        Succeeds if it is already gone. With *keeps_files*, the embedded runtime gives the files that the
+        service wrote outside its mounts to the next service of that name.
         """
         ...
 

@@ -43,6 +43,7 @@ class PlanContext:
         files: Access to the lab's files, or None if the caller needs only the resources' names and order.
         key: The lab's random HMAC key, for fingerprints that may cover a secret.
         default_platform: The user's DOCKER_DEFAULT_PLATFORM.
+        test_suffix: In a lab that tests started, what sets its own volumes apart from kept ones.
     """
 
     root: str
@@ -53,6 +54,7 @@ class PlanContext:
     files: Files | None = None
     key: bytes = field(default=b"", repr=False)
     default_platform: str | None = None
+    test_suffix: str = ""
 
     @property
     def traits(self) -> RuntimeTraits:
@@ -114,7 +116,8 @@ class ApplyContext:
         note: Prints a permanent line, whereas the next *progress* message replaces the last.
         desired: The desired state of all resources of the run.
         crashing_pods: Returns a cluster's StatefulSet pods that were crashing before the run, by UID.
-        suspects: The run's warnings that may explain a later failure, each after its step's key.
+        is_untouched: Returns whether a step is merely repeated: neither it, nor its objects, nor an earlier
+            step of its stack has changed.
     """
 
     host: Host
@@ -137,7 +140,7 @@ class ApplyContext:
     note: Callable[[str], None] = lambda _: None
     desired: Mapping[Key, Desired] = field(default_factory=dict)
     crashing_pods: Callable[[str], Mapping[str, str]] = lambda _: {}
-    suspects: list[tuple[str, str]] = field(default_factory=list)
+    is_untouched: Callable[[], bool] = lambda: False
 
     @property
     def clusters(self) -> Clusters:

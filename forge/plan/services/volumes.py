@@ -19,7 +19,9 @@ if TYPE_CHECKING:
 
 
 KEEP = "keep"
-DISPOSABLE = "disposable"
+DEFAULT = "disposable"
+"""The fingerprint of a volume without `keep`, which only `down -v` deletes. Labs store it, so it stays."""
+DISPOSABLE = "deleted by down"
 CACHE_VOLUMES = "praxis-forge.cache."
 """The name prefix of the pull-through caches' volumes, which no lab owns.
 
@@ -34,10 +36,26 @@ def image_volume_key(service: str, target: str) -> Key:
 
 def volume_location(volume: NamedVolume, environment: str, context: PlanContext) -> str:
     """Return a named volume's name on the engine, or its directory on the embedded runtime."""
+    of_tests = "" if volume.keep else context.test_suffix
     if context.traits.has_volumes:
-        suffix = f".{volume.suffix}" if volume.suffix else ""
-        return f"{environment}_{volume.name}{suffix}"
-    return f"{context.state_dir}/volumes/{volume.name}"
+        return ".".join(filter(None, (f"{environment}_{volume.name}", volume.suffix, of_tests)))
+    folder = f"{volume.name}_{of_tests}" if of_tests else volume.name
+    return f"{context.state_dir}/volumes/{folder}"
+
+
+def retention_of(keep: bool | None) -> str:
+    """Return the fingerprint of a volume with this `keep` setting."""
+    return {True: KEEP, None: DEFAULT, False: DISPOSABLE}[keep]
+
+
+def retention_at_down(recorded: str | None, declared: str | None) -> str:
+    """Return the `keep` setting that `down` goes by, given those of the last `up` and of forge.yaml.
+
+    An edit counts without an `up`, except that a volume with `keep: true` is given up only through one.
+    """
+    if recorded not in (DEFAULT, DISPOSABLE):
+        return KEEP
+    return declared or recorded
 
 
 def is_named_volume(key: Key) -> bool:
@@ -58,11 +76,13 @@ def with_retention(
     """Return a named volume's observed state, with its owner and with whether `down` keeps it.
 
     A lab gets a new id after `down`. So it adopts a volume that an earlier lab of the same name has kept.
-    A volume's fingerprint is its `keep` setting: KEEP or DISPOSABLE.
+    A volume's fingerprint is its `keep` setting: KEEP, DEFAULT or DISPOSABLE.
     """
     recorded_setting = None if record is None else record.fingerprint
-    is_declared_kept = desired is not None and desired.fingerprint == KEEP
-    is_claimed = record is not None or is_declared_kept
+    # Earlier releases recorded `keep: false` as DEFAULT. That is no change to apply: `down` reads the file.
+    if recorded_setting == DEFAULT and desired is not None and desired.fingerprint == DISPOSABLE:
+        recorded_setting = DISPOSABLE
+    is_claimed = record is not None or desired is not None
     has_our_name = live.owner is not None and live.owner.environment == owner.environment
     if live.owner is not None:
         live = replace(live, made_by=live.owner.environment_id)

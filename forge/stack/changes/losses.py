@@ -62,7 +62,7 @@ def recorded_objects(record: Recorded) -> Iterator[Loss]:
     """
     for ref in filter(losses.holds_data, _deletable(record)):
         may_be_a_charts_crd = bool(record.releases) and ref.kind == "CustomResourceDefinition"
-        yield replace(losses.object_loss(ref), is_conditional=may_be_a_charts_crd)
+        yield replace(losses.object_loss(ref), is_conditional=may_be_a_charts_crd, is_guess=True)
 
 
 def recreated_objects(record: Recorded, kube: Kube) -> Iterator[Loss]:
@@ -110,9 +110,9 @@ def deleted_objects(step: StepResource, view: ClusterView) -> Iterator[Loss]:
     """Yield a loss for each existing object with data that a `delete` step would delete."""
     for ref in delete.with_data(view.deleted_by(step), view.kube):
         if not ref.name:
-            yield Loss(str(ref), f"may delete the data in every {ref.kind}")
+            yield Loss(str(ref), f"may delete the data in every {ref.kind}", is_routine=True)
         elif live := view.kube.get(*ref.address):
-            yield losses.object_loss(ObjectRef.of(live))
+            yield replace(losses.object_loss(ObjectRef.of(live)), is_routine=True)
 
 
 def overwritten_files(

@@ -16,8 +16,8 @@ from forge.plan.data_safety.ownership import annotation
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.stack.helm.history import hook_objects, ordinary_objects, record_of
+from forge.stack.helm.passwords import is_secret, secret_data
 from forge.stack.objects.other_labs import revisions
-from forge.stack.objects.string_data import with_data_only
 from forge.stack.task import StepTask
 
 _CLAIM = "PersistentVolumeClaim"
@@ -45,7 +45,7 @@ def reject_new_passwords(
     task: StepTask,
     release: HelmRelease,
     wanted: Object,
-    render_again: Callable[[], Object],
+    find_generated: Callable[[], Iterable[ObjectRef]],
     render_upgrade: Callable[[], Object | None],
     upgrade: str,
 ) -> None:
@@ -53,7 +53,7 @@ def reject_new_passwords(
 
     Args:
         wanted: helm's record of the second installation, from a dry run.
-        render_again: Repeats that dry run. A value that differs between the two is generated.
+        find_generated: Returns the existing Secrets in which that installation would generate a value anew.
         render_upgrade: Returns helm's record of an upgrade from a dry run, or None if helm refuses one.
         upgrade: The helm command that finishes the release without its install hooks.
     """
@@ -61,10 +61,10 @@ def reject_new_passwords(
     if not storage:
         return
     hooks = [ObjectRef.of(live) for live in live_hooks(wanted, task.kube, "install") if is_secret(live)]
-    generated = _regenerated_secrets(wanted, render_again, task.kube)
+    generated = list(find_generated())
     if not hooks and not generated:
         return
-    claims = [ref for ref in storage if ref.kind == _CLAIM] or storage
+    claims = claims_among(storage)
     ways = [_discard_advice(storage, task.cluster)]
     upgraded = render_upgrade()
     is_upgrade_safe = upgraded is not None and _keeps_secrets(upgraded, hooks, generated, task.kube)
@@ -114,6 +114,11 @@ def storage_of(release: HelmRelease, kube: Kube) -> list[ObjectRef]:
     return list(dict.fromkeys([*users, *claims]))
 
 
+def claims_among(storage: Sequence[ObjectRef]) -> Sequence[ObjectRef]:
+    """Return the volume claims in a result of `storage_of`, or their owners if it names no claim."""
+    return [ref for ref in storage if ref.kind == _CLAIM] or storage
+
+
 def worth_keeping(strays: Sequence[ObjectRef], release: HelmRelease, kube: Kube) -> list[ObjectRef]:
     """Return those of a release's dropped objects that hold data, or a password that its data may need."""
     kept = delete.with_data(strays, kube)
@@ -129,10 +134,6 @@ def live_hooks(record: Object, kube: Kube, action: str) -> Iterator[Object]:
         live = kube.get(*ObjectRef.of(manifest).address)
         if live is not None and annotation(live, "helm.sh/hook"):
             yield live
-
-
-def is_secret(manifest: Object) -> bool:
-    return (manifest["apiVersion"], manifest["kind"]) == ("v1", "Secret")
 
 
 def _claim_patterns(manifest: Object) -> list[str]:
@@ -164,25 +165,6 @@ def _items(value: object) -> list[object]:
     return value if isinstance(value, list) else []
 
 
-def _regenerated_secrets(wanted: Object, render_again: Callable[[], Object], kube: Kube) -> list[ObjectRef]:
-    """Return the existing Secrets in which the installation would replace a value with a generated one."""
-    first = secret_data(ordinary_objects(wanted))
-    changing: dict[ObjectRef, list[str]] = {}
-    for ref, data in first.items():
-        live = kube.get(*ref.address) or {}
-        present = live.get("data") or {}
-        if keys := [key for key in data if key in present and data[key] != present[key]]:
-            changing[ref] = keys
-    if not changing:
-        return []
-    second = secret_data(ordinary_objects(render_again()))
-    generated = []
-    for ref, keys in changing.items():
-        if any(second.get(ref, {}).get(key) != first[ref][key] for key in keys):
-            generated.append(ref)
-    return generated
-
-
 def _keeps_secrets(
     upgraded: Object, hooks: Sequence[ObjectRef], ordinary: Sequence[ObjectRef], kube: Kube
 ) -> bool:
@@ -202,16 +184,6 @@ def _keeps_secrets(
         elif ref in ordinary and annotation(live, "helm.sh/resource-policy") != "keep":
             return False  # helm deletes an object that the chart no longer renders
     return True
-
-
-def secret_data(manifests: Iterable[Object]) -> dict[ObjectRef, Object]:
-    """Return the base64 values of each Secret among *manifests*."""
-    found = {}
-    for secret in filter(is_secret, manifests):
-        data = with_data_only(secret).get("data")
-        if isinstance(data, dict):
-            found[ObjectRef.of(secret)] = data
-    return found
 
 
 def _discard_advice(refs: Sequence[ObjectRef], cluster: str) -> str:

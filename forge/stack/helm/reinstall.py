@@ -30,7 +30,8 @@ from forge.stack.helm.history import (
     pending_install_hooks,
     record_of,
 )
-from forge.stack.helm.kept_data import is_secret, live_hooks, storage_of
+from forge.stack.helm.kept_data import live_hooks, storage_of
+from forge.stack.helm.passwords import is_secret
 from forge.stack.helm.storage import located_objects
 from forge.stack.objects.handover import release_of
 from forge.stack.objects.other_labs import revisions

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 
 from forge import delete
@@ -12,13 +12,13 @@ from forge.plan.data_safety.ownership import ENVIRONMENT, ENVIRONMENT_ID
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.plan.reports.run import VERBOSE_ONLY
+from forge.plan.values import Key
 from forge.stack.exec.commands import command_failed, kube_contexts
-from forge.stack.helm import kept_data, reinstall
-from forge.stack.helm.changed_secrets import warning_of_changed_secrets
+from forge.stack.helm import kept_data, passwords, reinstall
 from forge.stack.helm.chart import ChartOptions, chart_arguments, render
 from forge.stack.helm.client import HelmClient
 from forge.stack.helm.handover import ReleaseObjects, reset_adopted, take_into_chart
-from forge.stack.helm.history import failed_attempts, is_undeployed, ordinary_objects
+from forge.stack.helm.history import failed_attempts, hook_objects, is_undeployed, ordinary_objects
 from forge.stack.helm.watch import ReleaseWatch
 from forge.stack.helm.webhooks import (
     KEEP_HISTORY,
@@ -65,13 +65,15 @@ def upgrade(
     step_flags: Sequence[str],
     *,
     owned: bool,
+    may_regenerate: Collection[str],
 ) -> None:
     """Run helm to install or upgrade the release, and retry after the failures that Forge can handle.
 
     It waits for a webhook that does not answer. For a release that is *owned* by the lab, it also retries
     once after handing existing objects to the release, after resetting objects that helm could not patch,
     with `--force-conflicts`, and after deleting a StatefulSet's broken old pods. Raises OperationFailed
-    FG0740 if helm still fails, or FG0768 if a second installation would lose data.
+    FG0740 if helm still fails, or FG0768 if a second installation would lose data, and UsageError FG0880
+    if an upgrade would replace a password that is not among the keys in *may_regenerate*.
     """
     release = client.release
     arguments, owner = chart_arguments(options, release, task.sources), task.context.owner
@@ -97,17 +99,23 @@ def upgrade(
         command = [*action, *argv, *reinstall.DRY_RUN]
         return helm(command, hide_stdout=True, progress=lambda _: None, cancel=task.deadline)
 
+    def check_passwords() -> CommandResult | None:
+        action = (*_UPGRADE, "--reset-values") if owned else _UPGRADE
+        return _check_passwords(task, release, partial(dry_run, action), may_regenerate)
+
     def run_once(*flags: str) -> CommandResult:
         given = [*argv, *flags]
-        if not owned:
-            command = [*_UPGRADE, *given]
-        elif not is_undeployed(revisions(release, task.kube)):
-            command = _prepare_upgrade(task, release, given)
+        if not owned or not is_undeployed(revisions(release, task.kube)):
+            if instead := check_passwords():
+                return instead
+            command = _prepare_upgrade(task, release, given) if owned else [*_UPGRADE, *given]
         elif (preview := dry_run(_INSTALL)).exit_code:
             return preview
         elif reinstall.needs_install(release, wanted := reinstall.dry_run_record(preview), task.kube):
-            _prepare_reinstall(task, options, release, wanted, dry_run)
+            _prepare_reinstall(task, options, release, wanted, dry_run, may_regenerate)
             command = [*_INSTALL, *(one for one in given if one != KEEP_HISTORY)]
+        elif instead := check_passwords():
+            return instead
         else:
             check_dropped_data(task, options, ReleaseObjects(release, task.kube))
             # Only the first revision records that the install hooks have succeeded.
@@ -118,12 +126,48 @@ def upgrade(
             return helm(command, progress=report, cancel=watch)
 
     run = partial(outlast_webhooks, task, client, run_once)
-    with warning_of_changed_secrets(task, release):
-        result = _run_with_repairs(task, release, watch, run) if owned else run()
+    result = _run_with_repairs(task, release, watch, run) if owned else run()
     if result.exit_code:
         error = _helm_failed(task, release, result)
         watch.explain_failure(error)
         raise error
+
+
+def _check_passwords(
+    task: StepTask,
+    release: HelmRelease,
+    dry_run: Callable[[], CommandResult],
+    may_regenerate: Collection[str],
+) -> CommandResult | None:
+    """Return None if an upgrade may run, or else the result that takes its place.
+
+    That is a failed dry run. It is a successful one if the upgrade would replace a password, and is skipped
+    because nothing in its stack has changed. Raises UsageError FG0880 if something has.
+    """
+    storage = kept_data.storage_of(release, task.kube)
+    if not storage:
+        return None
+    preview = dry_run()
+    if preview.exit_code:
+        return preview
+
+    def manifests(result: CommandResult) -> list[Object]:
+        if result.exit_code:
+            raise _helm_failed(task, release, result)
+        record = reinstall.dry_run_record(result)
+        return [*hook_objects(record, "upgrade"), *ordinary_objects(record)]
+
+    generated = passwords.regenerated_keys(
+        manifests(preview), lambda: manifests(dry_run()), task.kube, may_regenerate
+    )
+    if not generated:
+        return None
+    if task.context.is_untouched():
+        task.context.progress(f"release {release.name} is unchanged, and an upgrade would replace its Secret")
+        return preview
+    if task.context.deletions.has_consent(Key.parse(task.key)):
+        return None
+    raise passwords.rejection(task, release, generated, kept_data.claims_among(storage))
 
 
 def _run_with_repairs(
@@ -159,17 +203,21 @@ def _prepare_reinstall(
     release: HelmRelease,
     wanted: Object,
     dry_run: Callable[[Sequence[str]], CommandResult],
+    may_regenerate: Collection[str],
 ) -> None:
     """Check that a second installation is safe, and clear away what would make it fail.
 
     *wanted* is helm's record of that installation, from *dry_run*. Raises OperationFailed FG0768.
     """
 
-    def render_again() -> Object:
+    def render_again() -> list[Object]:
         result = dry_run(_INSTALL)
         if result.exit_code:
             raise _helm_failed(task, release, result)
-        return reinstall.dry_run_record(result)
+        return ordinary_objects(reinstall.dry_run_record(result))
+
+    def find_generated() -> Collection[ObjectRef]:
+        return passwords.regenerated_keys(ordinary_objects(wanted), render_again, task.kube, may_regenerate)
 
     def render_upgrade() -> Object | None:
         if not failed_attempts(revisions(release, task.kube)):
@@ -179,7 +227,7 @@ def _prepare_reinstall(
 
     by_hand = _manual_upgrade(options, release)
     kept_data.reject_loss_of_hook_data(task, release, wanted)
-    kept_data.reject_new_passwords(task, release, wanted, render_again, render_upgrade, by_hand)
+    kept_data.reject_new_passwords(task, release, wanted, find_generated, render_upgrade, by_hand)
     task.context.progress(f"release {release.name} is not deployed; installing it again, with its hooks")
     reinstall.delete_leftover_hooks(task, release, "install")
     reinstall.delete_unfinished_jobs(task, release)

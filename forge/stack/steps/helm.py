@@ -82,6 +82,12 @@ class HelmStep(DriftCheckedStep, RunnableStep):
     plain_http: Flag = Field(default=False, exclude_if=not_, description="Reach an OCI registry without TLS.")
     wait: Flag = Field(default=False, exclude_if=not_, description="Wait until the release is ready.")
     skip_crds: Flag = Field(default=False, exclude_if=not_, description="Leave out the chart's `crds/`.")
+    may_regenerate: tuple[NonBlank, ...] = Field(
+        default=(),
+        exclude_if=not_,
+        description="Keys of the chart's Secrets, as KEY or SECRET/KEY, that an upgrade may generate anew "
+        "although the release has a volume claim.",
+    )
 
     @model_validator(mode="after")
     def _pinned(self) -> Self:
@@ -126,7 +132,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
             context.intend(ApplyIntent(task.identity))
             check_dropped_data(task, options, ReleaseObjects(release, task.kube))
             flags = _flags(task, self, _apply_crds(task, self, release))
-            upgrade(task, options, client, watch, flags, owned=False)
+            upgrade(task, options, client, watch, flags, owned=False, may_regenerate=self.may_regenerate)
             after = client.status()
             return StepResult(track_foreign(after, task.kube) if after else ())
         aliases = [
@@ -146,7 +152,8 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         for ref in objects.strays(()):
             delete_for_recreation(task, ref)
         crds = _apply_crds(task, self, release)
-        upgrade(task, options, client, watch, _flags(task, self, crds), owned=True)
+        flags = _flags(task, self, crds)
+        upgrade(task, options, client, watch, flags, owned=True, may_regenerate=self.may_regenerate)
         after = client.status()
         tracked = track_own(task, release, after, crds or []) if after else ()
         strays = objects.strays(tracked) if after else []

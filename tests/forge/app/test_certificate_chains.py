@@ -112,7 +112,8 @@ def test_a_stored_root_keeps_its_key_and_leaves_when_it_gains_an_intermediate(la
 def test_a_changed_root_reaches_the_chains_below_and_keeps_the_leaf(lab, root):
     lab.apply(MIDDLE, leaf("middle"))
     before = lab.data("Secret", "web")
-    lab.apply(MIDDLE.replace("name: root", f"name: root, {root}"), leaf("middle"))
+    lab.write(HEAD + spec(MIDDLE.replace("name: root", f"name: root, {root}"), leaf("middle")))
+    assert lab.up_deleting()[1].is_complete
     after = lab.data("Secret", "web")
     assert [name for name in before if before[name] == after[name]] == ["tls.key"]
     handshake(lab, after["ca.crt"])

@@ -147,7 +147,7 @@ def test_adding_nodes_recreates_the_cluster_and_its_contents(lab: FakeClusterLab
     plan = lab.plan()
     assert "replace cluster/east, configuration differs" in plan
     assert "create balancer/east, cluster/east is replaced" in plan
-    assert lab.up()[1].is_complete
+    assert lab.up_deleting()[1].is_complete
     assert lab.fleet.clusters["forge-west"].id == before
     assert lab.fleet.clusters["forge-east"].resource.workers == 2
     assert lab.up()[0].is_empty
@@ -164,6 +164,6 @@ def test_another_image_under_the_same_name_is_loaded_again(lab: FakeClusterLab) 
 def test_only_the_cluster_dropped_from_the_config_is_removed(lab: FakeClusterLab) -> None:
     lab.up()
     lab.write(SPEC.replace(", {name: west}", ""))
-    lab.up()
+    lab.up_deleting()
     assert lab.fleet.inventory() == {"cluster forge-east"}
     clean(lab)

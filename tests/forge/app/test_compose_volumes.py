@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 from dataclasses import replace
 
 import pytest
@@ -11,6 +12,7 @@ from forge.app.compose_volumes import require_recorded_names
 from forge.app.lab import LabOptions, find
 from forge.app.retention import Retention
 from forge.errors import UsageError
+from forge.state.lock import host_directory
 from forge.state.overrides import OVERRIDES_FILE
 from tests.forge.kit.fake_lab import HEAD, FakeLab
 
@@ -70,6 +72,7 @@ def play(fake, monkeypatch, line):
     elif command == "unlabel":  # the volume of an earlier release
         for name, volume in fake.machine.volumes.items():
             fake.machine.volumes[name] = replace(volume, compose_name="")
+        shutil.rmtree(host_directory() / "kept-data")  # which wrote no record at `up`
     elif command == "share":  # 0.9.0 has used it under this name too
         saved = json.loads((lab.state_dir / OVERRIDES_FILE).read_text())
         saved["volume_names"]["data"].append(f"{stage}_data")

@@ -1,4 +1,4 @@
-"""A plan names the data that it deletes, and only `up` applies such a plan."""
+"""A plan names the data that it deletes, and only `up --delete-data` applies such a plan."""
 
 import json
 import threading
@@ -84,17 +84,19 @@ def test_a_file_that_a_command_wrote_is_named_before_it_goes(lab):
     assert losses(lab) == ["deletes the file key"]
     with pytest.raises(UsageError, match=r"FG0874.*`start`.*deletes the file key"):
         start(lab)
-    up(lab)
+    assert lab.up_deleting()[1].is_complete
     assert not (lab.folder / "key").exists()
 
 
-def test_only_up_overwrites_a_users_file(lab):
+def test_a_users_file_is_not_overwritten_unasked(lab):
     (lab.folder / "key").write_text("mine")
     up(lab)
     write(lab, RENDER)
     assert losses(lab) == ["overwrites the file key, which this lab did not write"]
     with pytest.raises(UsageError, match="FG0874"):
         stacks.apply(lab.lab, "east", None, lab.listener, lab.cancel, lab.request)
+    with pytest.raises(UsageError, match="FG0874"):
+        lab.up()
     assert (lab.folder / "key").read_text() == "mine"
 
 
@@ -120,7 +122,7 @@ def test_a_moved_step_is_undone_with_a_replaced_cluster_and_the_plan_says_so(lab
     up(lab, {"type": "configmap", "name": "spacer"}, step)
     write(lab, step, clusters=[{"name": "east", "stacks": ["base"], "nodes": {"workers": 1}}])
     assert "its undo command may delete data" in losses(lab)
-    assert lab.up()[1].failed == {}
+    assert lab.up_deleting()[1].failed == {}
     assert (lab.folder / "rows").exists()
 
 
@@ -155,7 +157,7 @@ def test_keys_are_data(lab, before, after, loss):
         start(lab)
 
 
-def test_up_stops_once_at_data_that_only_the_run_finds_dropped(lab):
+def test_up_stops_at_data_that_only_the_run_finds_dropped(lab):
     """The namespace's name comes from a capture, which changes during the run."""
     (lab.folder / "ns.yaml").write_text(
         "{apiVersion: v1, kind: Namespace, metadata: {name: '{{ captures.east.name }}'}}"
@@ -168,9 +170,9 @@ def test_up_stops_once_at_data_that_only_the_run_finds_dropped(lab):
     up(lab, *steps("first"))
     write(lab, *steps("second"))
     assert losses(lab) == []
-    assert [error.code for error in lab.up()[1].failed.values()] == ["FG0875"]
+    assert [error.code for error in lab.up()[1].failed.values()] == ["FG0874"]
     assert losses(lab) == ["may delete the data in Namespace first"]
-    up(lab, *steps("second"))
+    assert lab.up_deleting()[1].is_complete
     assert lab.plan() == ""
 
 
@@ -189,8 +191,7 @@ def test_a_restore_after_an_edit_only_ends_the_fault(lab, edit):
     assert lab.plan() == ""
 
 
-@pytest.mark.parametrize(("command", "code"), [("up", "FG0875"), ("start", "FG0874")])
-def test_a_service_keeps_the_data_that_it_wrote_after_the_plan(lab, command, code):
+def test_start_keeps_the_data_that_a_service_wrote_after_the_plan(lab):
     service = {"name": "db", "image": "app:1", "args": ["serve"]}
     up(lab, services=[service])
     container = lab.machine.containers["lab-db"]
@@ -200,7 +201,7 @@ def test_a_service_keeps_the_data_that_it_wrote_after_the_plan(lab, command, cod
 
     write(lab, services=[service | {"env": {"A": "b"}}])
     listener = up_case.RunListener(print, on_plan, print)
-    _, outcome = up_case.up(lab.lab, listener, lab.cancel, lab.request, command)
-    assert [error.code for error in outcome.failed.values()] == [code]
+    _, outcome = up_case.up(lab.lab, listener, lab.cancel, lab.request, "start")
+    assert [error.code for error in outcome.failed.values()] == ["FG0874"]
     assert lab.machine.containers["lab-db"] is container
     assert lab.up()[1].is_complete

@@ -87,13 +87,13 @@ def test_start_runs_a_command_again_only_if_it_was_edited(lab):
     assert (lab.folder / "seeded").read_text().split() == ["one", "two"]
 
 
-def test_start_refuses_an_edit_that_deletes_data_and_up_accepts_it(lab):
+def test_start_refuses_an_edit_that_deletes_data_and_the_flag_accepts_it(lab):
     stop(lab)
     lab.write(CONFIG.replace("{name: east,", "{name: east, nodes: {workers: 1},"))
     with pytest.raises(UsageError, match=r"FG0874.*cluster/east: deletes all data"):
         start(lab)
     assert running(lab) == {"shared"}
-    assert lab.up()[1].is_complete
+    assert lab.up_deleting()[1].is_complete
     assert running(lab) == {"shared", "east", "web", "tool"}
 
 

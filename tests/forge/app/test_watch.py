@@ -22,7 +22,7 @@ def test_only_the_typed_run_deletes_data_or_replaces_on_request(tmp_path):
     lab.write(WEB + "  secrets: [{name: one}, {name: two}]")
     lab.up()
     lab.write(WEB + "  secrets: [{name: two}]")
-    watcher = LabWatcher(lab.lab, replace(lab.request, replace=("service/web",)))
+    watcher = LabWatcher(lab.lab, replace(lab.request, replace=("service/web",), deletes_data=True))
     assert set(map(str, watcher.up(lab.listener, lab.cancel)[1].done)) == {"secret/one", "service/web"}
     assert watcher.up(lab.listener, lab.cancel)[0].is_empty
     lab.write(WEB)
@@ -66,6 +66,10 @@ def test_a_save_keeps_the_files_of_an_embedded_service(tmp_path):
     (service,) = lab.machine.containers.values()
     service.written = ("/data/rows",)
     lab.write(text.replace("serve", "edited"))
+    assert watcher.up(lab.listener, lab.cancel)[1].is_complete
+    (service,) = lab.machine.containers.values()
+    service.written = ("/data/rows",)
+    lab.write(text.replace("name: web", "name: renamed"))
     with pytest.raises(UsageError, match=r"FG0874.*/data/rows"):
         watcher.up(lab.listener, lab.cancel)
 

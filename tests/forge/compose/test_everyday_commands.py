@@ -167,8 +167,8 @@ volumes:
     assert lab.docker("ps", "-aq", f"--filter=name={lab.folder.name}") == ""
 
     namesake("down", "-v")
-    namesake("run", "--rm", "db", "true")
-    assert "nothing shows that a lab of this folder created it" in namesake("down", "-v").stderr
+    assert "FG0879" in namesake("run", "--rm", "db", "true", check=2).stderr
+    assert "Nothing was deleted" in namesake("down", "-v").stdout
     assert "volume/data" in lab("down", "-v", "--dry-run").stdout
     assert volumes(lab) == ["data.forge", "dear.forge", "theirs.forge"]
 

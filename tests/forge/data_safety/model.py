@@ -38,7 +38,7 @@ EDITS = (
     ("cluster", (True, False)),
     ("db", (True, False)),
     ("log", ("info", "debug")),
-    ("volume", ("keep", "plain", None)),
+    ("volume", ("keep", "plain", "disposable", None)),
     ("bytes", (16, 24)),
     ("namespace", (True, False)),
     ("crd", (True, False)),
@@ -53,8 +53,10 @@ EDITS = (
 )
 PREVIEWS = {
     ("up",): ("plan",),
+    ("up", "--delete-data"): ("plan",),
     ("up", "--replace", "service/db"): ("plan", "--replace", "service/db"),
     ("down",): ("down", "--dry-run"),
+    ("down", "-v"): ("down", "-v", "--dry-run"),
     ("cluster", "delete", "east"): ("cluster", "delete", "east", "--dry-run"),
     ("gc",): ("gc", "--dry-run"),
 }
@@ -93,6 +95,10 @@ ANNOUNCEMENTS = {
 """For each place with marked data: what a preview must say before that data may go."""
 
 
+NEED_NO_FLAG = {"layer", "seeded"}
+"""The places whose data a plain `up` may delete."""
+
+
 def announced(preview):
     """Return the places whose loss the JSON of a plan names."""
     changes = (preview.get("plan") or preview).get("changes", ())
@@ -107,6 +113,7 @@ import os, socket
 server = socket.create_server((os.environ["POD_IP"], 8080))
 while True: server.accept()[0].sendall(b"hello")
 """
+_KEEP = {"keep": True, "plain": None, "disposable": False}
 _CRD = {
     "apiVersion": "apiextensions.k8s.io/v1",
     "kind": "CustomResourceDefinition",
@@ -175,7 +182,7 @@ def files(config, name, *, existing):
         cluster |= {"driver": "existing", "kubeconfig": "kubeconfig"}
     part = {
         "services": [db] if config["db"] else [],
-        "volumes": [{"name": "rows", "keep": config["volume"] == "keep"}] if config["volume"] else [],
+        "volumes": [{"name": "rows", "keep": _KEEP[config["volume"]]}] if config["volume"] else [],
         "stacks": {"base": {"steps": _steps(config)}},
     }
     spec = {

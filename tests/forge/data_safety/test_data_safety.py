@@ -85,7 +85,9 @@ class Session:
         if command in model.PREVIEWS and forge is self.lab.forge:
             preview = forge(*model.PREVIEWS[command], "--output=json", check=None)
             self.check_secrets(preview)
-            self.may_go |= model.announced(json.loads(preview.stdout).get("data") or {})
+            places = model.announced(json.loads(preview.stdout).get("data") or {})
+            is_unasked = command[0] == "up" and "--delete-data" not in command
+            self.may_go |= places & model.NEED_NO_FLAG if is_unasked else places
         done = forge(*command, check=None, **options)
         print(*command, "->", done.returncode, done.stdout[-700:], done.stderr[-700:], sep=" ")
         assert "Traceback" not in done.stderr
@@ -118,10 +120,8 @@ class Session:
         """`up` brings the lab back from anything, with the data that was kept and what opens it."""
         had = {mark.place for mark in self.lab.marks}
         done = self.run(("up",))
-        if done.returncode and "set `keep: true`" in done.stderr:
-            self.config["volume"] = "keep"
-            self.lab.write(self.config)
-            done = self.run(("up",))
+        if done.returncode and ("FG0874" in done.stderr or "FG0879" in done.stderr):
+            done = self.run(("up", "--delete-data"))
         assert done.returncode == 0
         self.is_halted = False
         if self.config["db"]:
@@ -266,4 +266,5 @@ class UngatedForge(ForkedForge):
 def _let_every_command_delete():
     from forge.plan.data_safety.deletion_policy import DeletionPolicy
 
-    DeletionPolicy.may_lose_data = True
+    DeletionPolicy.admit = lambda policy, _: policy
+    DeletionPolicy.check = lambda *_: None

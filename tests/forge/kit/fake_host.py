@@ -249,7 +249,7 @@ class FakeHost:
             thing.running, thing.stopped, thing.killed = False, True, stubborn or grace_s <= 0
         return f"was killed with SIGKILL after {grace_s:g} s" if stubborn and grace_s > 0 else ""
 
-    def remove_service(self, observed: Observed, grace_s: float = 10.0) -> str:
+    def remove_service(self, observed: Observed, grace_s=None, *, keeps_files=False) -> str:
         with self._mutation(f"remove_service {observed.key.name}"):
             self._drop(self.machine.containers, observed.id)
         return ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from forge.app import down as down_case
@@ -73,6 +73,10 @@ class FakeLab:
 
     def up(self, request: RunOptions | None = None) -> tuple[Plan, RunOutcome]:
         return up_case.up(self.lab, self.listener, self.cancel, request or self.request)
+
+    def up_deleting(self) -> tuple[Plan, RunOutcome]:
+        """Run `up --delete-data`."""
+        return self.up(replace(self.request, deletes_data=True))
 
     def plan(self) -> str:
         return plan_text(up_case.plan(self.lab, self.notes.append, self.request).plan)

@@ -70,7 +70,7 @@ def sweep_rows(forge, *arguments):
 def outcome_by_hand(forge, row_name, entrance, *, warm_up_s, hold_s, timeout_s=2.0):
     """Start the lab, inject one fault with its command, and name what one patient client sees."""
     fault, _, target = row_name.partition(":")
-    forge("down")
+    forge("down", "-v")
     forge("up")
     url = f"http://{forge('service', 'port', entrance).stdout.split()[0]}/"
 

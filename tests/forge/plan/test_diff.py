@@ -288,17 +288,24 @@ def test_a_volume_is_neither_resized_nor_taken_from_an_earlier_lab():
     assert "created with 1.5 MiB, and forge.yaml gives it no size" in resized.value.why
     with pytest.raises(NotOurs) as taken:
         diff(ME, [ROWS], {ROWS.key: live(ROWS, owner=Owner("lab", "earlier"))}, {})
-    assert "`keep: true`" in taken.value.hint
+    assert "`--name NAME`" in taken.value.hint
     assert resized.value.changed is taken.value.changed is False
 
 
 @pytest.mark.parametrize(
-    ("has_engine", "suffix", "location"),
-    [(True, "", "lab_rows"), (True, "a1", "lab_rows.a1"), (False, "a1", ".forge/volumes/rows")],
+    ("has_engine", "suffix", "keep", "location"),
+    [
+        (True, "", True, "lab_rows"),
+        (True, "a1", True, "lab_rows.a1"),
+        (False, "a1", True, ".forge/volumes/rows"),
+        (True, "a1", None, "lab_rows.a1.test-1"),
+        (False, "", False, ".forge/volumes/rows_test-1"),
+    ],
 )
-def test_where_a_volumes_data_is(has_engine, suffix, location):
-    context = SimpleNamespace(traits=SimpleNamespace(has_volumes=has_engine), state_dir=".forge")
-    assert volume_location(SimpleNamespace(name="rows", suffix=suffix), "lab", context) == location
+def test_where_a_volumes_data_is(has_engine, suffix, keep, location):
+    traits = SimpleNamespace(has_volumes=has_engine)
+    context = SimpleNamespace(traits=traits, state_dir=".forge", test_suffix="test-1")
+    assert volume_location(SimpleNamespace(name="rows", suffix=suffix, keep=keep), "lab", context) == location
 
 
 def test_a_changed_input_replaces_its_service_and_updates_what_follows_that():

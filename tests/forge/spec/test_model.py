@@ -110,7 +110,7 @@ spec:
           patches:
             - {path: .forge/p.yaml, options: {allowNameChange: true, allowKindChange: true}}
             - {patch: "[]", target: {group: apps, version: v1, kind: Deployment, name: d, namespace: n, labelSelector: a=b, annotationSelector: c=d}}
-        - {type: helm, release: r, chart: charts/x, repo: "https://x.test", wait: true, plainHttp: true, skipCrds: true, valuesFiles: [v.yaml], version: "1", namespace: n, values: {a: {b: [1, "{{ stack.name }}", null]}}}
+        - {type: helm, release: r, chart: charts/x, repo: "https://x.test", wait: true, plainHttp: true, skipCrds: true, mayRegenerate: [session], valuesFiles: [v.yaml], version: "1", namespace: n, values: {a: {b: [1, "{{ stack.name }}", null]}}}
         - {type: deployment, replicas: 2, name: d, image: i, namespace: n, args: [x], labels: {a: b}, annotations: {a: b c}}
         - {type: service, name: d, port: 80, namespace: n, labels: {a: b}, annotations: {a: b c}}
         - {type: wait, resource: deployment/d, condition: available, timeout: 2m, namespace: n}

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from forge.plan.data_safety.deletion_policy import TEST
 from forge.testing import sharing
 from forge.testing.sharing import SharedLab
 
@@ -19,9 +20,9 @@ class LabWithData:
         self.is_up = False
         self.has_data = True
 
-    def up(self, *, keep_data=False):
+    def _bring_up(self, command, **_):
         self.is_up = True
-        if not keep_data:
+        if command != TEST:
             self.has_data = False
 
     def down(self):

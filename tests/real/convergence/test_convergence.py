@@ -48,7 +48,7 @@ def test_up_converges(control_plane, web, tmp_path, seed):
         steps = edit(lab, steps, rng)
         if not seed or rng.random() < 0.5:
             kill = rng.randint(2, 8 * len(steps) + 5), rng.choice((0, rng.random() / 2)) if seed else 0
-            killed = lab.forge("up", check=None, kill=kill)
+            killed = lab.forge("up", "--delete-data", check=None, kill=kill)
             print("killed at", kill, killed.stdout, killed.stderr)
             assert killed.returncode in (0, -signal.SIGKILL) or "--replace" in killed.stderr
             steps = edit(lab, rng.choice((previous, steps)), rng)
@@ -91,7 +91,7 @@ def up_as_planned(lab, steps):
     plan = lab.forge.data("plan", "--diff")
     diffs = json.loads(json.dumps(plan.pop("diff")).replace(lab.name, "LAB"))
     print("plan:", *(f"{c['verb']} {c['name']}: {c['cause']}" for c in plan["changes"]), sep="\n  ")
-    done, replaced = lab.forge("up", "--output=json", check=None), []
+    done, replaced = lab.forge("up", "--delete-data", "--output=json", check=None), []
     assert json.loads(done.stdout)["data"]["plan"] == plan
     is_certain = all(diff["object"] for diff in diffs)
     while done.returncode:
@@ -100,7 +100,7 @@ def up_as_planned(lab, steps):
         assert hint[1] not in replaced
         assert not is_certain or any(hint[0] in diff["note"] for diff in diffs)
         replaced.append(hint[1])
-        done = lab.forge("up", "--output=json", *hint[0].split(), check=None)
+        done = lab.forge("up", "--delete-data", "--output=json", *hint[0].split(), check=None)
     after, uids = lab.snapshot()
     assert lab.forge.data("plan")["changes"] == []
     assert plan["changes"] or after == before

@@ -98,5 +98,5 @@ def test_a_command_on_nodes_gets_its_values_and_is_undone(lab, docker):
     node = "fleet-hub-control-plane"
     assert docker.exec(node, ["cat", "/mark"]).out == f"{node}|{AWKWARD}|first\nsecond"
     edit(forge.folder, lambda spec: spec["clusters"][0]["stacks"].remove("mark"))
-    forge("up")
+    forge("up", "--delete-data")
     assert docker.exec(node, ["test", "-f", "/mark"]).code == 1

@@ -149,7 +149,7 @@ def test_watch_applies_saved_files_and_survives_a_mistake(forge):
             (forge.folder / "forge.yaml").read_text().replace("{name: key}", "{name: key, bytes: 8}"),
         )
         assert ask(endpoint)["KEY"] == key
-    forge("up")
+    forge("up", "--delete-data")
     assert len(ask(endpoint)["KEY"]) == 16
     forge("evidence", "mark")
     forge("up", "--replace", "service/echo")

@@ -108,7 +108,7 @@ def forge(tmp_path):
     (forge.folder / ".forge/secrets/own").mkdir(parents=True)
     (forge.folder / ".forge/secrets/own/value").write_text("autumn2026")
     yield forge
-    forge("down")
+    forge("down", "-v")
 
 
 class Planter(dict):

@@ -240,7 +240,7 @@ def test_a_later_edit_of_a_mounted_file_outlasts_down(lab):
     assert (lab.folder / "site/rows").read_text() == "mine"
 
 
-@on_both
+@on_docker
 def test_only_up_replaces_a_service_with_files_of_its_own(lab):
     lab.write("a", env={"LOG": "a", "DIR": "."})
     lab.rows()

@@ -73,7 +73,7 @@ def forge(request, tmp_path):
     as_user = request.param in ("docker", "rootless") and os.geteuid() == 0
     forge = (UserForge if as_user else ForkedForge)(folder, env, timeout_s=180)
     yield forge
-    forge("down")
+    forge("down", "-v")
     assert not (folder / ".forge/volumes").exists()
     if runtime != "embedded":
         assert name not in engine.run("volume", "ls")

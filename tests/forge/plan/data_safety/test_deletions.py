@@ -37,7 +37,7 @@ OWNER = Owner("lab", "m")
 DB = Key("service", "db")
 CLUSTER = Key("cluster", "east")
 VOLUME = Key("volume", "rows")
-LOSING = Change(Verb.REPLACE, DB, "", "deletes rows", lost=("service/db",))
+LOSING = Change(Verb.REPLACE, DB, "", "deletes rows", lost=("service/db",), needs_consent=True)
 OTHER_COMMANDS = ("start", "volume resize")
 
 
@@ -54,8 +54,8 @@ def answer(ask, *arguments):
     ("change", "refusing"),
     [
         (Change(Verb.REPLACE, DB, ""), []),
-        (LOSING, [SAVE, *OTHER_COMMANDS]),
-        (replace(LOSING, layer_files=("/log",)), OTHER_COMMANDS),
+        (LOSING, [UP, SAVE, *OTHER_COMMANDS]),
+        (replace(LOSING, layer_files=("/log",), needs_consent=False), OTHER_COMMANDS),
         (replace(LOSING, is_loss_conditional=True), []),
     ],
 )
@@ -68,9 +68,9 @@ def test_which_commands_may_run_a_plan(command, change, refusing):
     ("command", "name", "fields", "expected"),
     [
         (UP, "service/db", {}, "yes"),
-        (UP, "service/other", {}, "FG0875"),
+        (UP, "service/other", {}, "FG0874"),
         (UP, "service/other", {"is_requested": True, "is_ours": False}, "yes"),
-        (UP, "service/db", {"cluster": "east"}, "FG0875"),
+        (UP, "service/db", {"cluster": "east"}, "FG0874"),
         (DOWN, "service/other", {}, "yes"),
         (DOWN, "service/db", {"is_ours": False}, "FG0876"),
         ("start", "service/db", {}, "FG0874"),
@@ -79,7 +79,7 @@ def test_which_commands_may_run_a_plan(command, change, refusing):
 )
 def test_each_deletion_is_checked_against_the_plan(command, name, fields, expected):
     plan = Plan("lab", "docker", (Action(replace(LOSING, is_loss_conditional=True)),))
-    policy = DeletionPolicy(command).admit(plan)
+    policy = DeletionPolicy(command, deletes_data=command == UP).admit(plan)
     deletion = Deletion(name, **{"is_ours": True, "holds_data": True, **fields})
     assert expected in answer(policy.check, deletion)
     if not fields:
@@ -145,8 +145,8 @@ MAYBE = Loss("x", "may delete x", is_conditional=True)
         (Verb.REMOVE, VOLUME, {}, (), [], ("volume/rows",), False),
         (Verb.REMOVE, DB, {}, (), [], (), False),
         (Verb.UPDATE, DB, {}, ("x",), [MAYBE], ("x",), True),
-        (Verb.UPDATE, DB, {}, ("y",), [], ("y",), False),
-        (Verb.CREATE, DB, {}, ("y",), [], ("y",), False),
+        (Verb.UPDATE, DB, {}, ("y",), [], ("y",), True),
+        (Verb.CREATE, DB, {}, ("y",), [], ("y",), True),
         (Verb.KEEP, DB, {}, ("y",), [], (), False),
     ],
 )
@@ -170,7 +170,8 @@ def test_what_a_plan_announces(verb, key, live, refused, found, lost, is_conditi
         (OWNER, None, "", True, True),
         (Owner("lab", "earlier"), data.KEEP, None, True, True),
         (Owner("lab", "earlier"), None, data.KEEP, True, True),
-        (Owner("lab", "earlier"), data.DISPOSABLE, None, False, True),
+        (Owner("lab", "earlier"), data.DEFAULT, None, True, True),
+        (OWNER, data.DEFAULT, data.DEFAULT, True, True),
         (Owner("another", "m"), data.KEEP, None, False, True),
         (Owner("other", "m"), data.KEEP, None, False, True),
         (None, data.KEEP, data.KEEP, False, True),

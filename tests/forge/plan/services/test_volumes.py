@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from forge.app import up
-from forge.errors import NotOurs
 from forge.spec.problems import ConfigErrors
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
@@ -65,14 +64,15 @@ def test_a_volume_dropped_from_the_file_stays_until_down(lab):
     assert not lab.machine.volumes
 
 
-def test_a_lab_that_would_delete_a_kept_volume_cannot_adopt_it(lab):
+def test_keep_false_gives_up_a_volume_that_was_kept(lab):
     lab.write(DB % "true")
     lab.up()
     lab.down()
     lab.write(DB % "false")
-    with pytest.raises(NotOurs, match="volume/rows") as refused:
-        lab.up()
-    assert refused.value.hint.startswith("set `keep: true`")
+    lab.up()
+    assert lab.machine.volumes
+    lab.down()
+    assert not lab.machine.volumes
 
 
 @pytest.mark.parametrize(

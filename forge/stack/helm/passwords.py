@@ -1,0 +1,119 @@
+"""Stop a helm upgrade that would generate a Secret anew while its release has a volume claim.
+
+Many charts generate a password each time that they are rendered. A database that has set up its volume keeps
+the first one, and then refuses its clients.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+
+from forge.errors import OperationFailed, UsageError
+from forge.plan.data_safety.deletion_policy import FLAG
+from forge.plan.interfaces.kube import FORBIDDEN, Kube
+from forge.plan.objects import HelmRelease, Object, ObjectRef
+from forge.stack.objects.string_data import with_data_only
+from forge.stack.task import StepTask
+from forge.threads import IMPORT_LOCK
+
+
+def is_secret(manifest: Object) -> bool:
+    return (manifest["apiVersion"], manifest["kind"]) == ("v1", "Secret")
+
+
+def secret_data(manifests: Iterable[Object]) -> dict[ObjectRef, Object]:
+    """Return the base64 values of each Secret among *manifests*."""
+    found = {}
+    for secret in filter(is_secret, manifests):
+        data = with_data_only(secret).get("data")
+        if isinstance(data, dict):
+            found[ObjectRef.of(secret)] = data
+    return found
+
+
+def regenerated_keys(
+    manifests: Iterable[Object],
+    render_again: Callable[[], Iterable[Object]],
+    kube: Kube,
+    may_change: Collection[str],
+) -> dict[ObjectRef, list[str]]:
+    """Return, for each existing Secret, the keys whose value helm would replace with a generated one.
+
+    A value is generated if it differs between *manifests* and a second rendering. Certificates and their
+    private keys are left out, and so are the keys in *may_change*, written as KEY or SECRET/KEY.
+    """
+    first = secret_data(manifests)
+    changing = []
+    for ref, data in first.items():
+        present = _present_data(ref, kube)
+        for key, value in data.items():
+            is_allowed = key in may_change or f"{ref.name}/{key}" in may_change
+            if key in present and value != present[key] and not is_allowed:
+                changing.append((ref, key))
+    if not changing:
+        return {}
+    second = secret_data(render_again())
+    harmless = _certificates_and_keys([str(value) for data in first.values() for value in data.values()])
+    generated: dict[ObjectRef, list[str]] = {}
+    for ref, key in changing:
+        if second.get(ref, {}).get(key) != first[ref][key] and first[ref][key] not in harmless:
+            generated.setdefault(ref, []).append(key)
+    return generated
+
+
+def _present_data(secret: ObjectRef, kube: Kube) -> Object:
+    try:
+        return (kube.get(*secret.address) or {}).get("data") or {}
+    except OperationFailed as error:
+        if error.code != FORBIDDEN:  # helm cannot replace a Secret that the user may not read
+            raise
+        return {}
+
+
+def _certificates_and_keys(values: Collection[str]) -> set[str]:
+    """Return those base64 *values* that are a PEM certificate, or the private key of one among them.
+
+    A private key without a certificate may encrypt data, and so counts as a password.
+    """
+    with IMPORT_LOCK:
+        from cryptography import x509
+        from cryptography.exceptions import UnsupportedAlgorithm
+        from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+    found = set()
+    public_keys = []
+    for value in values:
+        with suppress(ValueError, UnsupportedAlgorithm):
+            certificates = x509.load_pem_x509_certificates(base64.b64decode(value))
+            public_keys += [certificate.public_key() for certificate in certificates]
+            found.add(value)
+    for value in set(values) - found:
+        with suppress(ValueError, TypeError, UnsupportedAlgorithm):
+            if load_pem_private_key(base64.b64decode(value), password=None).public_key() in public_keys:
+                found.add(value)
+    return found
+
+
+def rejection(
+    task: StepTask,
+    release: HelmRelease,
+    generated: Mapping[ObjectRef, list[str]],
+    claims: Iterable[ObjectRef],
+) -> UsageError:
+    """Return the error FG0880, which names the *generated* keys and the ways to go on."""
+    listed = "; ".join(f"{', '.join(keys)} in {ref}" for ref, keys in generated.items())
+    ref, (key, *_) = next(iter(generated.items()))
+    template = f"""'go-template={{{{index .data "{key}" | base64decode}}}}'"""
+    kubectl = f"praxis-forge cluster kubectl {task.cluster} --"
+    show = f"{kubectl} get secret {ref.name} -n {ref.namespace} -o {template}"
+    return UsageError(
+        "FG0880",
+        f"helm release {release.namespace}/{release.name} was not upgraded, to keep its data readable",
+        why=f"the chart would generate {listed} anew, "
+        f"while {', '.join(map(str, claims))} may still need the old value",
+        hint=f"pin it: give the chart the present value, which `{show}` prints, in the step's `values`; "
+        f"if it may always change, add `mayRegenerate: [{key}]` to the step; "
+        f"to replace it once, run `{task.context.deletions.up_command} {FLAG}`",
+    )
