@@ -14,7 +14,7 @@ from forge.spec.links import fraction
 
 @dataclass(frozen=True, slots=True)
 class FaultSettings:
-    grace_s: float
+    grace_s: float | None
     traffic: TrafficOptions
     pod: str
     whole_disk: bool
@@ -37,7 +37,8 @@ def parse_settings(given: Mapping[str, Any]) -> FaultSettings:
     # An empty name, as from a lookup that found nothing, would otherwise aim the fault at all pods.
     if pod is not None and not (pod and isinstance(pod, str)):
         raise invalid(f"pod={pod!r} is not the name of a pod", 'write its name, or "any"')
-    grace_s = seconds(given.get("grace", "10s"), "grace")
+    grace = given.get("grace")
+    grace_s = None if grace is None else seconds(grace, "grace")
     return FaultSettings(grace_s, traffic, pod or "", bool(given.get("whole_disk")))
 
 

@@ -151,9 +151,13 @@ class Faults:
         return injection
 
     def stop(
-        self, *targets: str, grace: Duration = "10s", duration: Duration | None = None, pod: str | None = None
+        self,
+        *targets: str,
+        grace: Duration | None = None,
+        duration: Duration | None = None,
+        pod: str | None = None,
     ) -> Injection:
-        """Stop services, workloads or clusters. A service gets SIGKILL *grace* after SIGTERM."""
+        """Stop services, workloads or clusters. A service gets SIGKILL after *grace*, or its own period."""
         return self.inject("stop", *targets, duration=duration, grace=grace, pod=pod)
 
     def kill(self, *targets: str, duration: Duration | None = None, pod: str | None = None) -> Injection:

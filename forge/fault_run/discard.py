@@ -9,6 +9,7 @@ from functools import partial
 from forge import delete
 from forge.app.faults import workloads
 from forge.app.faults.inject import locked_context
+from forge.app.faults.targets import find_workload
 from forge.app.lab import LocatedLab
 from forge.app.run_options import RunListener, RunOptions
 from forge.fault_run.reset import written_volumes
@@ -66,7 +67,8 @@ def replace_pods(
     """
     with locked_context(lab, _COMMAND, listener, cancel, 0.0, request) as context:
         for target in targets:
-            _delete_pods(context.apply_context(str(target)), None, target)
+            with workloads.noting_a_kill(str(target), find_workload(context, target), listener.note):
+                _delete_pods(context.apply_context(str(target)), None, target)
 
 
 def _delete_pods(context: ApplyContext, grace_s: int | None, target: FaultTarget) -> None:

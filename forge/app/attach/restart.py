@@ -11,6 +11,7 @@ from forge.app.run_options import RunListener, RunOptions
 from forge.notes import WarningNote
 from forge.plan.attachment import ProjectContainer, address_changes
 from forge.plan.interfaces.progress import Cancel
+from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Key
 
 
@@ -32,7 +33,8 @@ def restart_containers(
         running_sidecars = [name for name in sidecars if live[Key("service", name)].is_up]
         chosen = [one for one in before.containers if one.name in (*names, *running_sidecars)]
         for container in sorted(chosen, key=start_order):
-            host.restart(live[Key("service", container.name)])
+            key = Key("service", container.name)
+            report_forced_end(key, host.restart(live[key]), listener.note)
         refresh(lab)
         moved = []
         for earlier in chosen:

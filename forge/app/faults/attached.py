@@ -21,6 +21,7 @@ from forge.plan.attached_lab import desired_resources
 from forge.plan.attachment import Attachment, address_changes
 from forge.plan.faults.records import Fault
 from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Change, Condition, Key, Verb
 
 _ENGINE_CHECK_S = 60.0
@@ -130,7 +131,7 @@ class ContainerRestore:
             if owner is None or restored not in (key, owner) or sidecar.status != "running":
                 continue
             if containers[owner].is_up and (containers[owner].started_at or 0) > (sidecar.started_at or 0):
-                self._host.restart(sidecar)
+                report_forced_end(key, self._host.restart(sidecar), self.notes.append)
                 self.notes.append(
                     f"{key.name} was restarted too, because it uses the network of {owner.name}"
                 )

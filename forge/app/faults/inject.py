@@ -56,7 +56,7 @@ def inject(  # noqa: PLR0913 - the options of every fault command
     listener: RunListener,
     cancel: Cancel,
     *,
-    grace_s: float = 10.0,
+    grace_s: float | None = None,
     timeout_s: float = 600.0,
     request: RunOptions = DEFAULTS,
     duration_s: float | None = None,
@@ -67,6 +67,7 @@ def inject(  # noqa: PLR0913 - the options of every fault command
     """Inject a fault into each named target and return the faults. All names are validated first.
 
     With *duration_s*, a background process restores them that long after the last one took effect.
+    *grace_s* replaces a stopped service's own grace period.
 
     Raises UsageError (such as FG0780, FG0781, FG0783, FG0826 or FG0840) or ToolMissing (such as FG0795 or
     FG0825) if the fault is refused, Unhealthy FG0782 or OperationFailed FG0841 if it fails, or LockHeld.
@@ -224,7 +225,12 @@ def _find_faults(held: tuple[Fault, ...], name: str) -> tuple[Fault, ...]:
 
 @contextmanager
 def locked_context(
-    lab: LocatedLab, command: str, listener: RunListener, cancel: Cancel, grace_s: float, request: RunOptions
+    lab: LocatedLab,
+    command: str,
+    listener: RunListener,
+    cancel: Cancel,
+    grace_s: float | None,
+    request: RunOptions,
 ) -> Iterator[FaultContext]:
     environment = lab.state().owner.environment
     with lab.locked(environment, command, listener.note, cancel.is_set, if_attached=True):

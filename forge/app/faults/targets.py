@@ -35,7 +35,7 @@ class FaultContext:
     adapters: resource_kind.LabAdapters
     note: Callable[[str], None]
     cancel: Cancel
-    grace_s: float = 10.0
+    grace_s: float | None = None
     system: System = OWN_LAB
 
     @property

@@ -14,7 +14,8 @@ so a kill depends on the cluster's driver:
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final
 
 from forge import delete
@@ -106,6 +107,25 @@ def pause(fault: Fault, context: ApplyContext) -> None:
     workload = find(fault, kube)
     if workload is not None:
         _suspend(kube, fault, workload, context, suspended=True)
+
+
+@contextmanager
+def noting_a_kill(name: str, workload: Object, note: Callable[[str], None]) -> Iterator[None]:
+    """Warn if the block, which ends a workload's pods, lasts for their whole grace period.
+
+    Only the time shows that the kubelet has killed a pod, because its exit code is deleted with it.
+    """
+    spec = workload["spec"] if workload["kind"] == POD else workload["spec"]["template"]["spec"]
+    grace_s = spec.get("terminationGracePeriodSeconds") or 0
+    began = time.monotonic()
+    yield
+    if 0 < grace_s <= time.monotonic() - began:
+        note(
+            WarningNote(
+                f"{name} took its whole grace period of {grace_s} s, so it may have been killed; "
+                "handle SIGTERM, or raise its `terminationGracePeriodSeconds`"
+            )
+        )
 
 
 def stop(fault: Fault, context: ApplyContext) -> None:

@@ -127,8 +127,9 @@ def stop(
     *,
     names: Targets,
     grace: Annotated[
-        float, seconds_option("Time between a service's SIGTERM and SIGKILL.", least=0.1)
-    ] = 10.0,
+        float | None,
+        seconds_option("Time between a service's SIGTERM and SIGKILL. Default: its own.", least=0.1),
+    ] = None,
     pod: Pod = None,
     duration: Duration = None,
     timeout: Timeout = TIMEOUT_S,
@@ -381,7 +382,7 @@ def _inject(
     timeout: float,
     duration: float | None,
     *,
-    grace: float = 10.0,
+    grace: float | None = None,
     traffic: TrafficOptions | None = None,
     pod: str | None = None,
     whole_disk: bool = False,

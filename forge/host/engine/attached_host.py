@@ -106,12 +106,14 @@ class AttachedHost(ContainerHost):
         """
         containers.resume(self._engine, observed)
 
-    def restart(self, container: ContainerInfo) -> None:
-        """Restart a container, or start it if it has exited."""
+    def restart(self, container: ContainerInfo) -> str:
+        """Restart a container, or start it if it has exited. Return a message if it had to be killed."""
         try:
-            self._engine.run("container", "restart", container.id, timeout_s=container.stop_timeout_s + 60.0)
+            forced_end = containers.terminate(self._engine, container, None)
+            self._engine.run("container", "start", container.id)
         except EngineError as error:
             raise errors.operation_failed(f"cannot restart the container {container.name}", error) from None
+        return forced_end
 
 
 def is_healthy(container: ContainerInfo) -> bool:

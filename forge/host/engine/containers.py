@@ -177,7 +177,7 @@ def stop(engine: Engine, observed: Observed, grace_s: float | None) -> str:
     try:
         if not engine.is_podman and RESTART_POLICY in container.labels and not is_marked_stopped(container):
             _set_policy(engine, container.id, stopped_policy(container.restart_policy))
-        return _terminate(engine, container, grace_s)
+        return terminate(engine, container, grace_s)
     except EngineError as error:
         if not error.not_found:
             raise errors.operation_failed(f"cannot stop {observed.key}", error) from error
@@ -215,7 +215,7 @@ def remove(engine: Engine, observed: Observed, grace_s: float | None) -> str:
     try:
         with suppress(EngineError):  # the forced removal handles a container that cannot be stopped
             if grace_s != 0 and container.status != "exited":  # and it sends SIGKILL itself
-                forced_end = _terminate(engine, container, grace_s)
+                forced_end = terminate(engine, container, grace_s)
         force_remove(engine, container.id, with_volumes=False)
     except EngineError as error:
         raise errors.operation_failed(f"cannot remove {observed.key}", error) from error
@@ -236,7 +236,7 @@ def graceful_stop(engine: Engine, container_id: str, grace_s: float) -> None:
     engine.run("container", "stop", "-t", str(math.ceil(grace_s)), container_id, timeout_s=grace_s + 60.0)
 
 
-def _terminate(engine: Engine, container: ContainerInfo, grace_s: float | None) -> str:
+def terminate(engine: Engine, container: ContainerInfo, grace_s: float | None) -> str:
     """Stop a container. Return a message if it had to be killed after its grace period, or else ""."""
     if grace_s is None:
         grace_s = container.stop_timeout_s

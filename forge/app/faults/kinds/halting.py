@@ -26,6 +26,7 @@ from forge.plan.faults.records import POD, Fault, FaultMode, FaultTarget, Target
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import Driver
+from forge.plan.shutdown import report_forced_end
 from forge.plan.values import PAUSED, Key, Observed, Phase
 from forge.stack.objects.drift import observe_objects
 
@@ -193,8 +194,18 @@ class Stop(HaltingFault):
     settings = ("grace", "pod")
     ends_processes = True
 
+    def _of_workload(self, context: FaultContext, target: FaultTarget, pod: str) -> Injection:
+        fault, stop = super()._of_workload(context, target, pod)
+        workload = find_workload(context, target)
+
+        def act(recorded: Fault) -> None:
+            with workloads.noting_a_kill(fault.name, workload, context.note):
+                stop(recorded)
+
+        return fault, act
+
     def halt_service(self, context: FaultContext, service: Observed) -> None:
-        context.host.stop_service(service, context.grace_s)
+        report_forced_end(service.key, context.host.stop_service(service, context.grace_s), context.note)
 
     def halt_workload(self, fault: Fault, context: ApplyContext) -> None:
         workloads.stop(fault, context)
