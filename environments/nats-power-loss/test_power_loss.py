@@ -22,9 +22,17 @@ def publish_across(lab, fault, server, stream_on):
 def assert_power_losses_lose_nothing(lab, server, stream_on, cuts):
     # Other programs make the kernel write its cache to the disk too, as when a container stops.
     # A cut just after that loses nothing, by luck.
+    undecided = 0
     for _ in range(cuts):
         writes, found = publish_across(lab, lab.fault.power_loss, server, stream_on)
-        writes.assert_no_lost_writes(found)
+        try:
+            writes.assert_no_lost_writes(found)
+        except AssertionError as error:
+            if "no block could be discarded" not in str(error):
+                raise
+            undecided += 1
+    if undecided == cuts:
+        pytest.skip("without Docker or root, a power loss can prove a loss, but not safety")
 
 
 def test_a_kill_loses_nothing(lab, stream_on):

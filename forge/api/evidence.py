@@ -123,6 +123,14 @@ def missing_fault_evidence(span: FaultSpan, sent_at: Collection[float]) -> str:
     return ""
 
 
+def spared_client(recording: Recording) -> str:
+    """Return a message if a fault missed the test's own client, so that its successes prove nothing.
+
+    That does not concern lost writes or linearizability, for which a client stays connected on purpose.
+    """
+    return next((f"undecided: {span.spared_client}" for span in recording.faults if span.spared_client), "")
+
+
 def unobserved_fault(recordings: Sequence[Recording], *, needs_reads: bool) -> str:
     """Return a message if there is a fault during and after which no call succeeded, and otherwise "".
 

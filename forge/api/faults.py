@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import Any, Literal, Self
 
 from forge.api import verdicts
@@ -173,8 +172,8 @@ class Faults:
         """Kill services together, discard what they have not synced to named volumes, and keep them down.
 
         A volume that is only a folder, and not a disk of its own, keeps some unsynced changes, such as
-        overwrites and renames. A test may then pass although a real power loss would lose data. With
-        *whole_disk*, such a volume is refused.
+        overwrites and renames. A test may then pass although a real power loss would lose data. If it
+        discards no block at all, the test is undecided. With *whole_disk*, such a volume is refused.
         """
         return self.inject("power-loss", *services, duration=duration, whole_disk=whole_disk)
 
@@ -200,6 +199,7 @@ class Faults:
         """Cut the network between each target and all others, or only *peers*, open connections included.
 
         This machine still reaches the targets. To cut it off from a service too, list `host` in *peers*.
+        Without *peers*, a test that calls a target itself gets no verdict on its failures or its latency.
 
         For a workload or pod, *peers* are other workloads or pods in the same KIND cluster, or `CLUSTER/api`
         for the API server. The `with` block of such a fault fails if the fault dropped no packet.
@@ -335,7 +335,7 @@ class Faults:
         if asked:
             self._timeline.settle(min(fault.at for fault in asked))
             self._timeline.inspect()
-            self._timeline.warn_of_unaffected_client(asked)
+            self._timeline.note_spared_clients(asked)
         self._restore(targets, asked, on_event)
 
     def _restore(
@@ -409,7 +409,12 @@ class Faults:
             fault for fault in earlier if identities([fault]) <= identities(faults) and fault not in faults
         ]
         began = time.time()
-        explain = partial(self._timeline.warn_of_unaffected_client, faults)
+
+        def explain() -> None:
+            if any(fault.traffic for fault in faults):
+                self._timeline.inspect()
+                self._timeline.note_spared_clients(faults)
+
         return Injection(
             faults, lambda: self._end(own, replaced), lambda: self._confirm(faults, began), explain
         )
@@ -428,7 +433,7 @@ class Faults:
         idle = {span.name: span.idle for span in spans if span.idle}
         if self._runner.lab.store.read() is None:
             return
-        self._timeline.warn_of_unaffected_client(faults)
+        self._timeline.note_spared_clients(faults)
         accounted_for = identities(self.active()) | self._ended_on_request
         for fault in faults:
             has_expired = fault.until is not None and fault.until <= time.time()

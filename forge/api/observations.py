@@ -94,6 +94,8 @@ class FaultSpan:
         ending_at, ended_at: When the restore began, and when it was complete.
         lapse: How the fault lost its effect before the restore, or "".
         idle: Why the fault had nothing to act on, or "".
+        spared_client: If a network fault without named peers spared the test's own connection to its target,
+            and no request failed, this says so and how to include it. Otherwise "".
     """
 
     name: str
@@ -104,6 +106,7 @@ class FaultSpan:
     ended_at: float = math.inf
     lapse: str = ""
     idle: str = ""
+    spared_client: str = ""
 
     def contains(self, request: Request) -> bool:
         """Whether the fault was in effect for the whole of a request."""

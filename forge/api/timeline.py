@@ -58,8 +58,6 @@ class Timeline:
         forwards: For each local address that `Lab.forward` has opened, the name of its cluster.
         opening: HTML with which the report begins.
         fault_names: Pairs of a time and the name that the report shows for the faults from then on.
-        logs_unaffected_clients: Whether to log the warning that a network fault missed the test's own
-            connection. A sweep shows that warning in the fault's row instead.
     """
 
     runner: Runner
@@ -72,12 +70,11 @@ class Timeline:
     forwards: dict[Endpoint, str] = field(default_factory=dict)
     opening: str = ""
     fault_names: list[tuple[float, str]] = field(default_factory=list)
-    logs_unaffected_clients: bool = True
     _activity: dict[Activity, None] = field(default_factory=dict, repr=False)
     _lapses: dict[tuple[str, float], str] = field(default_factory=dict)
     _idle: dict[tuple[str, float], str] = field(default_factory=dict)
     _sockets_before: dict[str, SocketTable | None] = field(default_factory=dict, repr=False)
-    _warned_of: set[str] = field(default_factory=set, repr=False)
+    _spared: dict[tuple[str, float], str] = field(default_factory=dict, repr=False)
     _runs: dict[str, ServiceRun] | None = None
     _inspected_at: float = 0.0
     _read_at: float = 0.0
@@ -129,7 +126,11 @@ class Timeline:
 
     def _with_findings(self, span: FaultSpan) -> FaultSpan:
         key = (span.name, span.at)
-        return replace(span, lapse=self._lapses.get(key, ""), idle=self._idle.get(key, ""))
+        spared = self._spared.get(key, "")
+        if spared and self._has_failure_between(span.at, span.ended_at):
+            spared = ""
+        lapse = self._lapses.get(key, "")
+        return replace(span, lapse=lapse, idle=self._idle.get(key, ""), spared_client=spared)
 
     def watch_connections(self, faults: Collection[Fault]) -> None:
         """Record this machine's connections as faults begin, to identify those made during them."""
@@ -152,6 +153,7 @@ class Timeline:
             with self.runner.reading() as options:
                 lapses = checks.lapses(self.runner.lab, options)
                 idle = {(span.name, span.at): self._why_idle(span, options) for span in holding}
+                self._find_spared_clients(holding, options)
             if self.faults() == before:  # otherwise another command was changing the faults meanwhile
                 self._idle.update(idle)
                 for span in holding:
@@ -172,10 +174,6 @@ class Timeline:
             if is_needed or any(traffic.is_running for traffic in self.traffic):
                 with suppress(ForgeError):  # the next assertion meets the same error
                     self.inspect()
-                    ending = [
-                        one for one in active_faults(self.runner.lab) if (one.until or math.inf) <= until
-                    ]
-                    self.warn_of_unaffected_client(ending)
 
         # The later look sees more, but it may be too slow to end before the restore.
         for lead_s in (_LOOK_AT_COUNTERS_S, _LAST_LOOK_S) if is_needed else (_LAST_LOOK_S,):
@@ -183,30 +181,39 @@ class Timeline:
             timer.daemon = True
             timer.start()
 
-    def warn_of_unaffected_client(self, faults: Collection[Fault]) -> None:
-        """Warn if a network fault that is ending did not affect the test's own connection to its target.
+    def _find_spared_clients(self, holding: Collection[FaultSpan], options: RunOptions) -> None:
+        """Record the network faults without named peers that spare the test's own connection to their target.
 
-        A network fault spares this machine unless its peers include `host`. Even a client with no retries
-        then passes a partition of its only server. There is no warning if a request has failed since the
-        fault began, and at most one for each fault.
+        Even a client with no retries passes such a partition of its only server.
         """
-        for fault in faults:
-            identity = f"{fault.name} {fault.at!r}"
-            if fault.traffic is None or identity in self._warned_of or self._has_failure_since(fault.at):
+        faults = {fault.name: fault for fault in active_faults(self.runner.lab)}
+        for span in holding:
+            fault = faults.get(span.name)
+            if fault is None or fault.traffic is None or fault.has_named_peers:
                 continue
-            endpoints = endpoints_since(self._sockets_before.get(fault.name), read_socket_table())
-            with self.runner.reading() as options:
-                warning = checks.unaffected_client(
-                    self.runner.lab, fault, self.addresses.services, OwnConnections(endpoints), options
-                )
-            if warning:
-                self._warned_of.add(identity)
-                self.events.append(TimelineEvent(time.time(), NOTE, warning))
-                self.warn(warning if self.logs_unaffected_clients else "")
+            if (span.name, span.at) in self._spared or self._has_failure_between(span.at, math.inf):
+                continue
+            endpoints = endpoints_since(self._sockets_before.get(span.name), read_socket_table())
+            connections = OwnConnections(endpoints)
+            text = checks.spared_client(self.runner.lab, fault, self.addresses.services, connections, options)
+            if text:
+                self._spared[span.name, span.at] = text
 
-    def _has_failure_since(self, since: float) -> bool:
+    def note_spared_clients(self, faults: Collection[Fault]) -> None:
+        """Add a note for each of these ending faults that has spared the test's own connection.
+
+        It is also logged if no traffic met the fault, because no assertion will then report it.
+        """
+        names = {fault.name for fault in faults}
+        for span in {span.name: span for span in self.faults() if span.name in names}.values():
+            is_noted = any(one.text == span.spared_client and one.at >= span.at for one in self.events)
+            if span.spared_client and not is_noted:
+                self.events.append(TimelineEvent(time.time(), NOTE, span.spared_client))
+                self.warn("" if self.requests_since(span.at) else span.spared_client)
+
+    def _has_failure_between(self, began: float, ended: float) -> bool:
         for traffic in self.traffic:
-            if any(not request.ok and request.ended_at >= since for request in traffic.requests):
+            if any(not one.ok and one.ended_at >= began and one.at <= ended for one in traffic.requests):
                 return True
         return False
 

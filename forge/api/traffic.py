@@ -12,7 +12,7 @@ from typing import Self
 from forge.api import verdicts
 from forge.api.bounds import Duration, invalid, seconds
 from forge.api.calls import function_name
-from forge.api.evidence import Recording, undisturbed
+from forge.api.evidence import Recording, spared_client, undisturbed
 from forge.api.history import Finding, check_no_lost_writes, history_json
 from forge.api.history.linearizability import BUDGET, check_linearizable
 from forge.api.observations import (
@@ -38,7 +38,8 @@ class Traffic:
 
     No assertion passes without evidence. Each assertion also fails if a fault during the traffic met no
     request or lost its effect, if a service crashed, or if the function has a mistake such as a NameError.
-    The assertions on failures, successes and latency also fail if less than 80% of the rate was sent.
+    The assertions on failures, successes and latency also fail if less than 80% of the rate was sent, or if a
+    network fault without *peers* spared the test's own connection to its target.
     """
 
     def __init__(  # noqa: PLR0913 - all but one are optional
@@ -121,9 +122,9 @@ class Traffic:
         """
         __tracebackhide__ = True
         grace_s = None if except_within is None else seconds(except_within, "except_within")
-        self._check(
-            verdicts.failures(self._recording(), grace_s, self._masker, on_restore=recovers_on_restore)
-        )
+        recording = self._recording()
+        problem = verdicts.failures(recording, grace_s, self._masker, on_restore=recovers_on_restore)
+        self._check(problem or spared_client(recording))
 
     def assert_no_successes(self) -> None:
         """Fail if a request succeeded.
@@ -133,7 +134,8 @@ class Traffic:
         test's function.
         """
         __tracebackhide__ = True
-        self._check(verdicts.successes(self._recording()))
+        recording = self._recording()
+        self._check("; ".join(filter(None, (verdicts.successes(recording), spared_client(recording)))))
 
     def assert_latency(self, within: Duration, *, percentile: float = 100) -> None:
         """Fail if this percentile of the requests' latencies is above *within*.
@@ -144,7 +146,9 @@ class Traffic:
         __tracebackhide__ = True
         if not 0 < percentile <= 100:
             raise invalid(f"percentile={percentile!r} is out of range", "write one such as 50, 99 or 100")
-        self._check(verdicts.slowness(self._recording(), seconds(within, "within"), percentile))
+        recording = self._recording()
+        problem = verdicts.slowness(recording, seconds(within, "within"), percentile)
+        self._check(problem or spared_client(recording))
 
     def assert_no_lost_writes(
         self, found: Iterable[object], *others: Traffic, allow_duplicates: bool = False

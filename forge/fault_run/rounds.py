@@ -81,7 +81,7 @@ class Rounds:
         self._may_restart = may_restart
         self._began = time.time()
         self._runner = Runner(located, replace(options, repeats_one_offs=False, is_test=True))
-        self._timeline = Timeline(self._runner, logs_unaffected_clients=False)
+        self._timeline = Timeline(self._runner)
         self._mounts: dict[str, MountWatch] = {}
         self.kept_images: frozenset[Key] = frozenset()
         self._workloads: list[FaultTarget] = []

@@ -30,6 +30,7 @@ def fault_json(fault: Fault) -> dict[str, Any]:
         **({"unusedVolumes": [key.name for key in fault.unused_volumes]} if fault.unused_volumes else {}),
         **({"container": list(astuple(fault.container))} if fault.container else {}),
         **({"podTraffic": _pod_traffic_json(fault.pod_traffic)} if fault.pod_traffic else {}),
+        **({"intactFolders": [key.name for key in fault.intact_folders]} if fault.intact_folders else {}),
     }
 
 
@@ -74,6 +75,7 @@ def parse_fault(value: Mapping[str, Any]) -> Fault:
         tuple(Key("volume", str(volume)) for volume in value.get("unusedVolumes", ())),
         _container_run(*value["container"]) if "container" in value else None,
         pod_traffic,
+        tuple(Key("volume", str(volume)) for volume in value.get("intactFolders", ())),
     )
 
 

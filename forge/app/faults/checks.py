@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from forge.app.faults.entrances import OwnConnections, reaches_through_relay
-from forge.app.faults.host_peer import unaffected_client_warning
+from forge.app.faults.host_peer import spared_client_message
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.view import LabView
 from forge.app.lab import LocatedLab
@@ -48,14 +48,14 @@ def missing_evidence(
     return ""
 
 
-def unaffected_client(
+def spared_client(
     lab: LocatedLab,
     fault: Fault,
     addressed: Collection[str],
     connections: OwnConnections,
     request: RunOptions,
 ) -> str:
-    """Return a warning if the test's own connections to a service bypass a network fault on it, or "".
+    """Return a message if the test's own connections to a service bypass a network fault on it, or "".
 
     A network fault affects traffic from this machine only if it has the peer `host`.
 
@@ -67,17 +67,13 @@ def unaffected_client(
         return ""
     state = view.state
     target = fault.traffic.target
-    # The fault's own peers are checked first, because a fault whose duration has run out is not among the
-    # active paths below.
-    if HOST in fault.traffic.peers:
-        return ""
     if any(HOST in pair and target in pair for pair in view.topology.paths):
         return ""
     if target.name not in addressed:
         listeners = view.factories.host(state.runtime).listeners(target) or ()
         if not reaches_through_relay(connections, target.name, lab.load().environment.spec, state, listeners):
             return ""
-    return unaffected_client_warning(fault, state.resources)
+    return spared_client_message(fault, state.resources)
 
 
 def needs_evidence(lab: LocatedLab, name: str, outcomes: Collection[bool]) -> bool:

@@ -64,10 +64,10 @@ def require_effect(context: FaultContext, faults: Sequence[Fault]) -> None:
         raise ToolMissing("FG0991", what, why=why, hint=hint, changed=False)
 
 
-def unaffected_client_warning(fault: Fault, resources: Iterable[Key]) -> str:
-    """Return the warning that a fault without the peer `host` missed this machine's connection.
+def spared_client_message(fault: Fault, resources: Iterable[Key]) -> str:
+    """Say that a fault without named peers missed this machine's connection.
 
-    The warning includes the Python call and the command that would cover the connection.
+    The message includes the Python call and the command that would cover the connection.
     """
     if fault.traffic is None:
         return ""
@@ -89,5 +89,6 @@ def unaffected_client_warning(fault: Fault, resources: Iterable[Key]) -> str:
         words += [f"--{name}", value]
     return (
         f"this machine's own connection to {target} was not affected by {fault}; to include it, use "
-        f"`lab.fault.{fault.mode}({', '.join(arguments)})` or `{shlex.join(words)}`"
+        f"`lab.fault.{fault.mode}({', '.join(arguments)})` or `{shlex.join(words)}`. "
+        "If you mean only other services, name them in `peers`"
     )

@@ -96,6 +96,9 @@ def inject(  # noqa: PLR0913 - the options of every fault command
             for fault, (_, act) in zip(faults, injections, strict=True):
                 injected.append(record(replace(fault, at=now())))
                 act(injected[-1])
+            # An injection may have added its findings to the record.
+            recorded = {fault.name: fault for fault in context.state.faults}
+            injected = [recorded.get(fault.name, fault) for fault in injected]
             context.journal.activity.injected(injected)
             # Injecting can take a while, so the faults are recorded again with a deadline that counts from
             # here.

@@ -14,8 +14,7 @@ from forge.app.faults.network import refused
 from forge.app.faults.targets import FaultContext, find_workload, not_running, parse_target, rejection
 from forge.app.faults.view import LabView
 from forge.app.lab import now
-from forge.errors import ForgeError
-from forge.notes import WarningNote
+from forge.errors import ForgeError, OperationFailed
 from forge.plan.faults.pod_traffic import (
     API_SERVER,
     PodPlace,
@@ -101,13 +100,19 @@ def _apply(
 ) -> None:
     traffic = _traffic_of(fault)
     callers = _possible_callers(context, fault) if traffic.refuses else ()
-    for pod in sorted(network.apply(traffic, nodes, callers), key=lambda one: one.name):
-        doubt = f"the reset may not have reached the pod {pod.name}, so it may notice nothing while idle"
-        context.note(WarningNote(f"{doubt}; check whether it or its node {pod.node} is cut off or stopped"))
+    unreached = network.apply(traffic, nodes, callers)
     # The pods may have moved since the fault was first injected, so its rules are removed from the other
     # nodes.
     if is_repeat:
         network.remove(traffic, keep_on=nodes)
+    if unreached:
+        names = ", ".join(sorted(f"{pod.name} on {pod.node}" for pod in unreached))
+        raise OperationFailed(
+            "FG0829",
+            f"cannot reset the connections to {traffic.target}",
+            why=f"no reset has reached the pod {names}, which would notice nothing while idle",
+            hint="restore any fault that cuts off or pauses that pod or its node, or name others with --peer",
+        )
 
 
 def _possible_callers(context: FaultContext, fault: Fault) -> Sequence[PodPlace]:

@@ -222,6 +222,7 @@ class Fault:
             its start. Otherwise empty.
         container: For a node, and in an attached Compose project, the run of the container that was hit.
         pod_traffic: Set for a network fault between pods, which is named like one with `traffic`.
+        intact_folders: The volumes of a power loss, if all are folders in which it could discard no block.
     """
 
     name: str
@@ -238,6 +239,7 @@ class Fault:
     unused_volumes: tuple[Key, ...] = ()
     container: ContainerRun | None = None
     pod_traffic: PodTraffic | None = None
+    intact_folders: tuple[Key, ...] = ()
 
     @property
     def _is_named_by_mode(self) -> bool:

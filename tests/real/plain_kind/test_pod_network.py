@@ -268,13 +268,14 @@ def test_an_idle_caller_notices_a_refusal_although_its_reset_is_lost(pods, lab, 
 
 
 @pytest.mark.parametrize("are_lost", [False, True])
-def test_a_refusal_names_a_caller_that_its_resets_never_reach(pods, forge, are_lost):
+def test_a_refusal_fails_if_its_resets_never_reach_a_caller(pods, forge, are_lost):
     to_target = pods.service_addresses["target"]
     assert pods.order("far", ("open_connection", to_target, PATIENCE_S)) == [True]
     with losing_resets(pods) if are_lost else nullcontext():
-        done = forge("fault refuse dev/deploy/target --peer dev/sts/far")
+        done = forge("fault refuse dev/deploy/target --peer dev/sts/far", check=None)
     pods.order("far", ("hang_up", to_target))
-    assert ("may not have reached the pod far-0" in done.stderr) == are_lost
+    assert (done.returncode != 0, "no reset has reached the pod far-0" in done.stderr) == (are_lost, are_lost)
+    assert ("No active faults" in forge("fault list").stdout) == are_lost
 
 
 @pytest.mark.usefixtures("pods")

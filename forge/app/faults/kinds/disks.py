@@ -24,6 +24,7 @@ from forge.plan.values import PAUSED, Key, Observed, Phase
 from forge.threads import parallel_map
 
 _NEEDS_A_DISK = "give the volume a `size`, and run on Docker or as root"
+_SURVIVORS = "unsynced overwrites, renames and deletions survive there"
 
 _freeing = threading.Lock()
 """The lock held while a `disk-full` fault ends.
@@ -95,7 +96,9 @@ class PowerLoss(FaultKind):
         return service_lapse(fault, lab)
 
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - the injection shows it
-        return _why_unused(fault)
+        if fault.unused_volumes or not fault.intact_folders:
+            return _why_unused(fault)
+        return f"{_are_folders(fault.intact_folders)}, and no block could be discarded; {_NEEDS_A_DISK}"
 
 
 def _cut_power(
@@ -116,20 +119,23 @@ def _cut_power(
     applying = replace(context.apply_context(fault.name), deletions=DeletionPolicy(POWER_LOSS))
     unchanged = delete.unsynced_data(volumes, kill_all, applying)
     folders = [volume.key for volume in volumes if not volume.size]
-    if folders:
-        context.note(_folder_warning(folders, has_discarded=not unchanged.issuperset(folders)))
+    if len(folders) == len(volumes) and unchanged.issuperset(folders):
+        context.note(f"{_are_folders(folders)}, and no block was discarded; {_SURVIVORS}")
+        for cut in context.state.faults:
+            if cut.key in {service.key for service in services}:
+                context.journal.replace_fault(replace(cut, intact_folders=tuple(folders)))
+    elif folders:
+        context.note(
+            WarningNote(
+                f"{_are_folders(folders)}, and only unsynced new blocks were zeroed; {_SURVIVORS}, "
+                f"so a test that lost nothing does not show that writes are safe; {_NEEDS_A_DISK}"
+            )
+        )
 
 
-def _folder_warning(folders: Sequence[Key], *, has_discarded: bool) -> str:
+def _are_folders(folders: Sequence[Key]) -> str:
     names = ", ".join(map(str, folders))
-    subject = (
-        f"{names} is a folder and not a disk" if len(folders) == 1 else f"{names} are folders, not disks"
-    )
-    effect = "only unsynced new blocks were zeroed" if has_discarded else "no block was discarded"
-    return WarningNote(
-        f"{subject}, and {effect}; unsynced overwrites, renames and deletions survive there, "
-        f"so a test that lost nothing does not show that writes are safe; {_NEEDS_A_DISK}"
-    )
+    return f"{names} is a folder and not a disk" if len(folders) == 1 else f"{names} are folders, not disks"
 
 
 @final

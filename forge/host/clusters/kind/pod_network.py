@@ -132,7 +132,7 @@ class KindPodNetwork:
         """Run `repeat_resets` for the client pods on one node. Return those whose reset is unconfirmed."""
         pods = {pod for pod in callers if pod.node == node}
         if node not in self._nodes:
-            return pods
+            return set()  # its pods have ended, with their connections
         with closing(NodeSockets(self._engine, self._nodes[node].id)) as sockets:
             try:
                 return sockets.repeat_resets(pods, sources)

@@ -7,11 +7,12 @@ import socket
 import subprocess
 import sys
 import time
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from pathlib import Path
 
 import pytest
 
+from forge.api import unique_values
 from forge.api.faults import NothingDropped
 from forge.errors import UsageError
 from tests.forge.kit.desktop import block_host_to_bridge
@@ -23,6 +24,7 @@ pytestmark = pytest.mark.slow
 
 RUNTIMES = ["embedded", pytest.param("docker", marks=pytest.mark.docker)]
 ECHO = ["python3", "-IS", "/echo_server.py"]
+CALL_DB = "import socket; db = socket.create_connection(('db', 7000), 1); db.send(b'x'); db.recv(1)"
 SILENCE_S = 0.3
 PATIENCE_S = 60
 
@@ -229,6 +231,48 @@ def test_a_fault_that_misses_the_tests_own_client_shows_the_line_with_host(lab, 
 
 
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
+@pytest.mark.parametrize(
+    ("fault", "is_undecided"),
+    [
+        pytest.param({"kind": "partition"}, True, id="a partition without peers"),
+        pytest.param({"kind": "delay", "by": "10ms"}, True, id="a delay without peers"),
+        pytest.param(
+            {"kind": "partition", "peers": "web"}, False, id="the test names the peer that it means"
+        ),
+    ],
+)
+def test_a_fault_that_spares_the_tests_own_client_gives_no_verdict_on_failures(
+    lab, caplog, fault, is_undecided
+):
+    address = lab.address("db")
+    written = []
+
+    def write(value):
+        call(address)
+        written.append(value)
+
+    def verdict():
+        return (
+            pytest.raises(AssertionError, match=r'undecided.*peers="host"') if is_undecided else nullcontext()
+        )
+
+    settings = dict(fault)
+    with (
+        caplog.at_level(logging.WARNING, "forge"),
+        lab.traffic(write, inputs=unique_values(), rate=5, timeout=PATIENCE_S) as calls,
+        lab.fault.inject(settings.pop("kind"), "db", **settings),
+    ):
+        lab.exec("web", "python3", "-IS", "-c", CALL_DB, check=False)
+        calls.wait(5)
+        with verdict():
+            calls.assert_latency(PATIENCE_S)
+    with verdict():
+        calls.assert_no_failures()
+    calls.assert_no_lost_writes(written)
+    assert "not affected" not in caplog.text
+
+
+@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
 def test_a_fault_with_host_that_has_run_out_does_not_ask_for_host(lab, caplog):
     lab.address("db")
     with caplog.at_level(logging.WARNING, "forge"), lab.fault.partition("db", peers="host", duration="2s"):
@@ -279,12 +323,14 @@ def test_a_delay_slows_an_open_connection_to_the_exported_address_of_a_server_on
 
 def test_a_service_called_host_keeps_its_name(request, tmp_path, caplog):
     with echo_lab(request, "embedded", tmp_path, ("db", "host")) as lab:
-        with lab.fault.partition("db", peers="host"):
+        with lab.fault.partition("db"):
             pass
         assert "not affected" not in caplog.text  # the test has not called db so far
         with lab.fault.partition("db", peers="host") as injection:
             call(lab.address("db"))
         assert [fault.name for fault in injection.faults] == ["partition:db:host"]
+        with lab.fault.partition("db"):
+            call(lab.address("db"))
         assert "--peer machine/host" in caplog.text
         with lab.fault.partition("db", peers="machine/host"):
             assert is_silent(lab.address("db"))
