@@ -20,7 +20,7 @@ from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine, EngineError, kernel
 from forge.host.engine.helper_images import NFT, TC
 from forge.host.engine.models import ContainerInfo
-from forge.host.links import host_peer, tc
+from forge.host.links import host_peer, refusal_shells, tc
 from forge.host.links.addresses import run_of
 from forge.host.links.applied import Applied, classes_file
 from forge.host.links.call_watch import ContainerCallWatch
@@ -150,7 +150,7 @@ class ContainerLinks:
     def watch_calls(self, wanted: Topology) -> Iterator[CallWatch]:
         ends = [key for key in wanted.names if key.kind in END_KINDS]
         watch = ContainerCallWatch(self._engine, ends, lambda: self._containers(wanted))
-        with watching(self._state_dir), closing(watch):
+        with watching(self._state_dir), refusal_shells.keeping(self._state_dir), closing(watch):
             watch.start()
             yield watch
 

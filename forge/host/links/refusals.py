@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from forge.errors import OperationFailed
@@ -14,7 +15,7 @@ from forge.host.engine import Engine, EngineError
 from forge.host.engine.helper_images import NFT
 from forge.host.engine.models import ContainerInfo
 from forge.host.engine.shell import Shell
-from forge.host.links import host_peer, nft, nft_image
+from forge.host.links import host_peer, nft, nft_image, refusal_shells
 from forge.host.links.addresses import addresses_on, may_move, run_of, subnets_of
 from forge.host.links.applied import AppliedRefusal, refusals_file
 from forge.host.links.resets import SOCKET_TABLES, Resets, reset_connections
@@ -36,6 +37,7 @@ class ContainerRefusals:
     def __init__(self, state_dir: Path, engine: Engine) -> None:
         self._file = refusals_file(state_dir)
         self._engine = engine
+        self._shell_beside = partial(refusal_shells.borrowed, state_dir, engine)
 
     def apply(self, wanted: Collection[Refusal], containers: Containers, verify: Collection[Key]) -> None:
         """Make the containers refuse what is *wanted*, and nothing else. Raises OperationFailed FG0829.
@@ -125,12 +127,12 @@ class ContainerRefusals:
         NFT.ensure(self._engine)
         hits = pending.hits
         try:
-            with nft_image.shell_beside(self._engine, target.id, sees_processes=True) as shell:
+            with self._shell_beside(target, sees_processes=True) as shell:
                 hits += nft.refused_count(shell.run(nft.refuse_script(nft.table_of(name), pending.callers)))
                 resets = _reset(shell, pending.callers)
             hits += resets.count
             for sidecar in self._sidecars(target) if resets.problem else ():
-                with nft_image.shell_beside(self._engine, sidecar.id, sees_processes=True) as shell:
+                with self._shell_beside(sidecar, sees_processes=True) as shell:
                     resets = _reset(shell, pending.callers)
                 hits += resets.count
         except EngineError as error:
@@ -159,7 +161,7 @@ class ContainerRefusals:
         NFT.ensure(self._engine)
         check = "nft list tables >/dev/null 2>&1 || exit 0\n" if may_lack_nft else ""
         try:
-            with nft_image.shell_beside(self._engine, container.id) as shell:
+            with self._shell_beside(container) as shell:
                 return shell.run(check + script)
         except EngineError as error:
             if self._still_runs(container):
