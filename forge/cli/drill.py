@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Collection, Sequence
+from concurrent.futures import wait
 from contextlib import ExitStack
 from dataclasses import replace
 
@@ -17,16 +18,19 @@ from forge.drill.baseline import Baseline, BaselineRun
 from forge.drill.culprits import CulpritSearch
 from forge.drill.meter import Meter
 from forge.drill.outcomes import DrillResult, TargetResult
+from forge.drill.rig import Rig
 from forge.drill.run import Drill
-from forge.drill.summary import summary_lines
+from forge.drill.summary import finding_lines, opening_lines, summary_lines
 from forge.drill.targets import Target, choose_targets, spared_pairs
 from forge.fault_run import probes
 from forge.fault_run.callers import CallGraph
 from forge.fault_run.outcome import Outcome
+from forge.fault_run.rejections import RateLimit
 from forge.fault_run.repair import Repairer
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.waits import Judge
-from forge.fault_run.wording import edit_lines
+from forge.fault_run.wording import edit_lines, printable
+from forge.threads import in_background
 
 _FIRST_RUN_S = 600.0
 """The time limit of a `--command` until the baseline has shown how long it takes."""
@@ -38,10 +42,18 @@ _SLOWER_RUNS = 5
 
 
 class DrillRun(FaultRun):
-    """One run of `fault drill`. Its result is filled in as the rows are printed."""
+    """One run of `fault drill`. Its result is filled in as the rows are printed.
 
-    def __init__(self, rounds: Rounds, console: Console, flags: RunFlags) -> None:
+    Args:
+        stops, timeout_s: The values of `--stop` and `--timeout`.
+    """
+
+    def __init__(
+        self, rounds: Rounds, console: Console, flags: RunFlags, *, stops: bool, timeout_s: float
+    ) -> None:
         super().__init__(rounds, console, flags)
+        self._stops = stops
+        self._timeout_s = timeout_s
         self._result = DrillResult()
         self._has_begun = False
         self._finds_pace = not flags.command and not flags.timing.is_rate_chosen
@@ -68,7 +80,7 @@ class DrillRun(FaultRun):
             report.drill_json(result),
             report.junit_xml(result),
             report.opening_html(result),
-            is_left_broken=bool(result.final_problem),
+            is_left_broken=bool(result.final_problem) and not isinstance(result.final_problem, RateLimit),
         )
 
     def inject_faults(self, probe: probes.Probe) -> None:
@@ -82,8 +94,12 @@ class DrillRun(FaultRun):
         judge = Judge(self.rounds, traffic, timing)
         with traffic, ExitStack() as stack:
             self.status.show("checking the baseline")
-            judge.require_working()
-            meter = Meter(stack.enter_context(watch_calls(self.rounds.lab)))
+            watch = in_background(lambda: stack.enter_context(watch_calls(self.rounds.lab)))
+            try:
+                judge.require_working()
+            finally:
+                wait([watch])
+            meter = Meter(watch.result())
             stack.enter_context(meter.running())
             watcher = BaselineRun(self.rounds, judge, sender, self.status.show)
             baseline = watcher.watch_at_best_pace(meter, probe) if self._finds_pace else watcher.watch(meter)
@@ -96,10 +112,8 @@ class DrillRun(FaultRun):
             repairer = Repairer(self.rounds, judge, baseline.graph, self.status.show)
             search = CulpritSearch(self.rounds, judge, sender, baseline.graph, repairer, self._may_restart)
             watched = baseline.without(self._result.spared)
-            drill = Drill(
-                self.rounds, judge, sender, meter, watched, search, restarts_quiet_workers=flags.may_restart
-            )
-            self._run_targets(drill, search, targets)
+            rig = Rig(self.rounds, judge, sender, meter, watched, search, self._note, self._timeout_s)
+            self._run_targets(rig, targets)
 
     def _learn_limit(self, baseline: Baseline, sender: Sender) -> None:
         if self._learns_limit:
@@ -126,34 +140,55 @@ class DrillRun(FaultRun):
         graph = self._result.graph
         return self.rounds.restart_command(graph.replicas(graph.with_sidecars(services)))
 
-    def _run_targets(self, drill: Drill, search: CulpritSearch, targets: Sequence[Target]) -> None:
+    def _run_targets(self, rig: Rig, targets: Sequence[Target]) -> None:
         result = self._result
         interrupted = ("the drill was interrupted",)
         result.rows = [TargetResult(target, Outcome.NOT_JUDGED, notes=interrupted) for target in targets]
         result.repeat_commands = {one.label: self._command_for([one]) for one in targets}
+        if not self._stops:
+            skipped = [f"--skip={name}" for name in self.flags.skipped]
+            result.command_for_stops = self._command(self.flags.only, [*skipped, "--stop"])
+        stopped = [
+            one for one in targets if self._stops and not result.graph.why_no_restart(one.part.service)
+        ]
         table = report.Table(targets, self.console.out)
-        hold_s = self.flags.timing.hold_s
-        self.show(
-            f"Each target refuses its callers twice for {hold_s:g} s. Open transactions will be aborted."
+        self.show(*opening_lines(result, stopped, self.flags.timing.hold_s), "", table.heading())
+        drill = Drill(
+            rig, stopped, self.status.show, self._show_finding, restarts_quiet_workers=self.flags.may_restart
         )
-        self.show("", table.heading())
         done = 0
-        for row in drill.results(targets, self.status.show):
+        for row in drill.results(targets):
             result.rows[done] = row
             done += 1
             self.show(*table.lines(row))
+        left = result.rows[done - 1].left
+        is_rate_limited = isinstance(left.problem, RateLimit)
+        untried = ("requests hit a rate limit" if is_rate_limited else "the system stayed broken",)
         for index, target in enumerate(targets[done:], done):
-            result.rows[index] = TargetResult(target, Outcome.NOT_JUDGED, notes=("the system stayed broken",))
+            result.rows[index] = TargetResult(target, Outcome.NOT_JUDGED, notes=untried)
             self.show(next(table.lines(result.rows[index])))
-        result.final_problem = search.problem
-        if search.problem:
-            result.repair_command = self._restart_command(search.unrepaired) if search.unrepaired else ""
-            result.command_for_rest = self._command_for(targets[done:]) if targets[done:] else ""
-            result.may_need_restart = search.lacks_permission
+        result.final_problem = left.problem
+        result.repair_command = self._restart_command(left.unrepaired) if left.unrepaired else ""
+        result.command_for_rest = self._command_for(targets[done:]) if targets[done:] else ""
+        result.may_need_restart = left.lacks_permission
+
+    def _show_finding(self, row: TargetResult) -> None:
+        """Print a finding while its target's drill goes on, and keep it in case of an interrupt."""
+        rows = self._result.rows
+        rows[[one.target for one in rows].index(row.target)] = row
+        for line in finding_lines(row, self._result):
+            self._note(line)
+
+    def _note(self, text: str) -> None:
+        self.status.close()
+        self.console.note(printable(text))
 
     def _command_for(self, targets: Sequence[Target]) -> str:
-        flags = [*self.flags.repeated, *(f"--skip={pair}" for pair in self.flags.skipped_pairs)]
-        return self.command_line("drill", [target.label for target in targets], flags)
+        return self._command([target.label for target in targets], ["--stop"] if self._stops else [])
+
+    def _command(self, names: Sequence[str], more: Sequence[str]) -> str:
+        skipped = [f"--skip={pair}" for pair in self.flags.skipped_pairs]
+        return self.command_line("drill", names, [*self.flags.repeated, *skipped, *more])
 
     def _may_restart(self, services: Sequence[str]) -> bool:
         if self.flags.may_restart or self.rounds.is_disposable():

@@ -285,14 +285,16 @@ def _restored_after_a_kill(rounds: Rounds, console: Console) -> Iterator[None]:
 
     Earlier faults are ended first. A watchdog then runs for the length of the block, and ends the run's
     fault if this process is killed. No later `up` would do that, and a paused container makes `docker compose
-    up` fail. In an ordinary lab this does nothing.
+    up` fail. In an ordinary lab, the run's own start ends earlier faults.
     """
     lab = rounds.lab
+    earlier = ", ".join(map(str, lab.fault.active()))
+    if earlier:
+        console.note(f"ending {earlier} first, as `praxis-forge fault restore --all` does")
     if rounds.system.traits.is_declared:
         yield
         return
-    if earlier := lab.fault.active():
-        console.note(f"ending {', '.join(map(str, earlier))} first")
+    if earlier:
         lab.fault.restore()
     shared = SharedLab.join(lab, console.note)
     try:

@@ -8,6 +8,7 @@ from forge.cli.console import Console
 from forge.cli.fault_run import FaultRun, Report, RunFlags
 from forge.fault_run import probes
 from forge.fault_run.outcome import Outcome
+from forge.fault_run.rejections import RateLimit
 from forge.fault_run.reset import ResetMethod
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.wording import ENTRYPOINTS
@@ -96,7 +97,7 @@ class SweepRun(FaultRun):
         if rounds.survey.reset_method is not ResetMethod.DISCARD:
             rounds.note_late_jobs()
             result.not_started = rounds.unstarted()
-        if result.final_problem:
+        if result.final_problem and not isinstance(result.final_problem, RateLimit):
             result.repair_command = rounds.repair_command()
         if rounds.survey.reset_method is not announced.reset_method:
             self.show(f"A mounted path was written during the sweep. {report.reset_line(rounds.survey)}")

@@ -18,11 +18,12 @@ from forge.api.observations import Request
 from forge.api.sender import Sender
 from forge.drill import steady
 from forge.drill.meter import Meter
-from forge.drill.steady import Flow
+from forge.drill.steady import Flow, Sample
 from forge.fault_run.callers import CallGraph, call_graph
 from forge.fault_run.probes import Probe, RequestFailed
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.waits import Judge, hold
+from forge.plan.faults.calls import CallActivity, CallSnapshot
 from forge.threads import parallel_map
 
 BASELINE_S = 6.5
@@ -70,6 +71,21 @@ def has_slowed_down(latencies: Sequence[float], alone_s: float) -> bool:
     return bool(latencies) and statistics.median(latencies[-_LAST_REQUESTS:]) > 2 * alone_s + 0.1
 
 
+def calls_made(samples: Sequence[Sample]) -> CallSnapshot:
+    """Return the last snapshot, without the calls that had ended by the first sample.
+
+    The watch begins before the system is known to work, and a call during its start-up is no dependency.
+    """
+    first = samples[0].snapshot.calls
+    last = samples[-1].snapshot
+    made = {}
+    for call, activity in last.calls.items():
+        was_open = any(sample.snapshot.calls.get(call, CallActivity()).open for sample in samples)
+        if was_open or activity != first.get(call):
+            made[call] = activity
+    return replace(last, calls=made)
+
+
 class BaselineRun:
     """Runs the baseline. Methods raise Unhealthy FG0940 if the system does not work."""
 
@@ -98,7 +114,7 @@ class BaselineRun:
 
         requests = self._judge.check_baseline(max(BASELINE_S, least_s), while_sending)
         samples = meter.since(first.at)
-        graph = call_graph(self._rounds.parts(), first.snapshot, meter.read().snapshot)
+        graph = call_graph(self._rounds.parts(), first.snapshot, calls_made([*samples, meter.read()]))
         periodic = graph.services_of(self._judge.periodic)
         seconds = []
         for second in steady.rates(samples, graph):

@@ -1,8 +1,8 @@
-"""Read from samples of the connections whether a refusal cut a caller off, and whether it is back. No I/O."""
+"""Read from samples of the connections whether an outage cut a caller off, and whether it is back. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from forge.drill import steady
@@ -18,7 +18,7 @@ _STOPPED = "it called throughout the baseline, and has not called since"
 
 @dataclass(frozen=True, slots=True)
 class Looks:
-    """The samples around one refusal.
+    """The samples around one outage.
 
     Attributes:
         earlier: A sample from about a second before *before*.
@@ -35,13 +35,20 @@ class Looks:
 
 
 def describe(
-    target: Target, graph: CallGraph, looks: Looks, usual: Mapping[Flow, float], regular: Pairs
+    target: Target,
+    graph: CallGraph,
+    looks: Looks,
+    usual: Mapping[Flow, float],
+    regular: Pairs,
+    unseen: Collection[str] = (),
 ) -> list[Caller]:
     """Describe the target's callers, and any other service whose steady traffic has stopped.
 
     Args:
         usual: The rate of each steady flow in the baseline.
-        regular: The pairs that had some traffic throughout the baseline.
+        regular: The pairs that had some traffic throughout the baseline. A pod's counters do not
+            show that it was refused, so only this reveals that such a caller has died.
+        unseen: The callers that count as hit without evidence, because a stopped target counts no calls.
     """
     seconds = steady.rates(looks.later, graph)
     active = {(flow.caller, flow.callee) for flow in set().union(*seconds)}
@@ -53,17 +60,22 @@ def describe(
         pair = (name, target.part.service)
         is_back = has_returned(name, target, graph, looks)
         has_stopped = pair in regular and pair not in active and not is_back
+        is_presumed_hit = name in unseen and not _uses_only_other_replicas(name, target, graph, looks.before)
+        had_connections, has_connections = _connection_counts(name, target, graph, looks)
         found.append(
             Caller(
                 *pair,
                 had_connection=had_lasting_connection(name, target, graph, looks),
-                has_called_during=_has_called_during(name, target, graph, looks),
+                may_be_hit=is_presumed_hit or _has_called_around(name, target, graph, looks),
+                has_called_during=is_presumed_hit or _has_called_during(name, target, graph, looks),
                 has_returned=is_back,
                 is_connected=any(
                     _activity(call, looks.later[-1]).open
                     for call in _calls(name, target, graph, looks.before)
                 ),
                 silence=silences.pop(pair, _STOPPED if has_stopped else ""),
+                had_connections=had_connections,
+                has_connections=has_connections,
             )
         )
     return [*found, *(Caller(*pair, silence=silence) for pair, silence in silences.items())]
@@ -92,7 +104,7 @@ def has_returned(caller: str, target: Target, graph: CallGraph, looks: Looks) ->
     """
     last = looks.later[-1]
     calls = list(_calls(caller, target, graph, last))
-    is_server = any(graph.service_of(call.callee) == caller for call in looks.before.snapshot.calls)
+    is_server = _is_server(caller, graph, looks)
     workers = set() if is_server else {call.caller for call in calls if call in graph.lasting}
     cut_off = set()
     returned = set()
@@ -113,11 +125,47 @@ def has_returned(caller: str, target: Target, graph: CallGraph, looks: Looks) ->
     return bool(returned) and cut_off <= returned
 
 
+def _is_server(service: str, graph: CallGraph, looks: Looks) -> bool:
+    return any(graph.service_of(call.callee) == service for call in looks.before.snapshot.calls)
+
+
+def _connection_counts(caller: str, target: Target, graph: CallGraph, looks: Looks) -> tuple[int, int]:
+    """Count a worker's lasting connections before the outage, and its open ones now.
+
+    Both are 0 for a server, whose pool follows its load.
+    """
+    if _is_server(caller, graph, looks):
+        return 0, 0
+    last = looks.later[-1]
+    before = 0
+    now = 0
+    for call in _calls(caller, target, graph, last):
+        before += len(_activity(call, looks.earlier).open & _activity(call, looks.before).open)
+        now += len(_activity(call, last).open)
+    return before, now
+
+
+def _uses_only_other_replicas(caller: str, target: Target, graph: CallGraph, sample: Sample) -> bool:
+    callees = {call.callee for call in _calls(caller, target, graph, sample) if _activity(call, sample).open}
+    return bool(callees) and target.part.name not in callees
+
+
+def _has_called_around(caller: str, target: Target, graph: CallGraph, looks: Looks) -> bool:
+    """Whether the caller's counters rose between the last sample before the outage and the first after it.
+
+    A narrower window would miss a call that fails while the outage is being made or restored.
+    """
+    return _has_sent(caller, target, graph, looks.before, looks.later[0])
+
+
 def _has_called_during(caller: str, target: Target, graph: CallGraph, looks: Looks) -> bool:
     # The fault counts the attempts too, and that count is exact for a lone caller. A pod's sockets show none.
     if len(target.callers) == 1 or target.part.is_workload:
         return True
-    first, last = looks.after_reset, looks.before_restore
+    return _has_sent(caller, target, graph, looks.after_reset, looks.before_restore)
+
+
+def _has_sent(caller: str, target: Target, graph: CallGraph, first: Sample, last: Sample) -> bool:
     calls = [call for call in _calls(caller, target, graph, last) if call.callee == target.part.name]
     return any(_activity(call, last).packets > _activity(call, first).packets for call in calls)
 

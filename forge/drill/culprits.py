@@ -1,13 +1,14 @@
-"""Search for the service that keeps a system broken after a refusal, and repair it if that is allowed."""
+"""Search for the service that keeps a system broken after an outage, and repair it if that is allowed."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from forge.api.sender import Sender
 from forge.drill.findings import findings_of
-from forge.drill.outcomes import Finding
+from forge.drill.outcomes import Breakage, Finding
 from forge.drill.targets import Target
 from forge.errors import ForgeError
 from forge.fault_run.callers import CallGraph
@@ -20,16 +21,41 @@ from forge.plan.faults.calls import HOST
 _HOST_CLIENT = "A program on this machine keeps a connection to the target, and Forge cannot restart it."
 
 
+@dataclass(frozen=True, slots=True)
+class Case:
+    """A system that has stayed broken after an outage.
+
+    Attributes:
+        damage: Why it does not work.
+        missed: The callers whose connections or traffic have not come back. They are suspected first.
+        known_culprit: The culprit of the same outage a moment ago, which is restarted before all others.
+    """
+
+    target: Target
+    damage: str
+    logs: Mapping[str, ServiceLog]
+    missed: Collection[str]
+    known_culprit: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class SearchResult:
+    """What a search has found, and how it has left the system.
+
+    Attributes:
+        culprit_to_confirm: The culprit, if the restarts before its own may have hidden a second bug.
+    """
+
+    findings: Sequence[Finding]
+    left: Breakage
+    culprit_to_confirm: str = ""
+
+
 class CulpritSearch:
-    """Restarts services for a drill, and records whether the system works afterwards.
+    """Restarts services for a drill, and says whether the system works afterwards.
 
     Args:
         may_restart: Given the names of some services, returns whether they may be restarted.
-
-    Attributes:
-        problem: Why the system does not work now, or an empty string.
-        unrepaired: The services whose restart should repair it in that case.
-        lacks_permission: A restart was needed, but not allowed.
     """
 
     def __init__(
@@ -47,42 +73,41 @@ class CulpritSearch:
         self._graph = graph
         self._repairer = repairer
         self._may_restart = may_restart
-        self.problem = ""
-        self.unrepaired: Sequence[str] = ()
-        self.lacks_permission = False
 
-    def explain(
-        self,
-        target: Target,
-        logs: Mapping[str, ServiceLog],
-        missed: Collection[str],
-        before_restart: Callable[[Sequence[str]], None],
-    ) -> list[Finding]:
-        """Return why the system has its `problem`.
+    def diagnose_and_repair(
+        self, case: Case, before_restart: Callable[[Sequence[str]], None]
+    ) -> SearchResult:
+        """Name the suspects, and restart one after another if that is allowed.
 
         Args:
-            missed: The callers whose connections or traffic have not come back. They are suspected first.
             before_restart: Is called with the services that are about to be restarted.
         """
-        damage = self.problem
         ailing = self._judge.ailments()
-        erring = erring_services(logs)
-        found = self._repairer.diagnose(target.part.name, erring, spares_target=True, quiet=missed)
+        erring = erring_services(case.logs)
+        found = self._repairer.diagnose(case.target.part.name, erring, spares_target=True, quiet=case.missed)
+        suspects = sorted(found.suspects, key=lambda one: one != case.known_culprit)
+        found = replace(found, suspects=tuple(suspects), problem=case.damage)
         notes: list[str] = []
-        if found.can_be_repaired and self._is_allowed(found.restartable):
-            found, notes = self._repair(found, before_restart)
-        # A restart of what is off limits may lose data, so it is suggested only after an exit.
-        self.unrepaired = () if found.is_cured else found.exited or found.restartable
-        if HOST in target.callers and not found.is_cured and not found.exited:
+        lacks_permission = False
+        if found.can_be_repaired:
+            lacks_permission = not self._may_restart(self._graph.with_sidecars(found.restartable))
+            if not lacks_permission:
+                found, notes = self._restart_suspects(found, before_restart)
+        if HOST in case.target.callers and not found.is_cured and not found.exited:
             notes.append(_HOST_CLIENT)
-        return findings_of(found, damage, ailing, logs, self._graph, notes)
+        findings = findings_of(found, case.damage, ailing, case.logs, self._graph, notes)
+        if found.is_cured:
+            return SearchResult(findings, Breakage(), found.culprit if found.may_hide_a_bug else "")
+        # A restart of what is off limits may lose data, so it is suggested only after an exit.
+        unrepaired = found.exited or tuple(found.restartable)
+        return SearchResult(findings, Breakage(found.problem, unrepaired, lacks_permission))
 
-    def restart(self, service: str) -> None:
+    def restart(self, service: str) -> Breakage:
         """Restart one service of a system that works, and wait until it works again."""
-        self._repairer.repair(Diagnosis(suspects=(service,)), self._await_recovery)
-        self.unrepaired = (service,) if self.problem else ()
+        problem = self._repairer.repair(Diagnosis(suspects=(service,)), self._await_recovery).problem
+        return Breakage(problem, (service,) if problem else ())
 
-    def _repair(
+    def _restart_suspects(
         self, found: Diagnosis, before_restart: Callable[[Sequence[str]], None]
     ) -> tuple[Diagnosis, list[str]]:
         """Restart the suspects, and return the result with the lines that explain a failure."""
@@ -99,12 +124,6 @@ class CulpritSearch:
         last_logs = {name: logs[name] for name in erring_services(logs) if name in restarted}
         return found, [f"Since then: {line}" for line in error_lines(last_logs, last_logs, ())]
 
-    def _is_allowed(self, services: Sequence[str]) -> bool:
-        is_allowed = self._may_restart(self._graph.with_sidecars(services))
-        self.lacks_permission |= not is_allowed
-        return is_allowed
-
     def _await_recovery(self) -> str:
         self._sender.resume()
-        self.problem = self._judge.await_working(self._judge.min_uptime_s)
-        return self.problem
+        return self._judge.await_working(self._judge.min_uptime_s)

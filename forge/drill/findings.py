@@ -8,6 +8,7 @@ from forge.drill.outcomes import Finding
 from forge.fault_run.callers import CallGraph
 from forge.fault_run.error_lines import ServiceLog, erring_services, error_lines
 from forge.fault_run.health import Ailment
+from forge.fault_run.rejections import credentials_note
 from forge.fault_run.repair import Diagnosis
 
 
@@ -26,7 +27,8 @@ def findings_of(
         ailing, logs: The state of the services at that time, before any restart.
         remarks: Further lines for the last finding.
     """
-    notes = [note for note in (found.restart_note, *remarks) if note]
+    credentials = credentials_note(damage, is_cured=found.is_cured)
+    notes = [note for note in (found.restart_note, credentials, *remarks) if note]
     if sidecars := graph.with_sidecars(found.restarted)[len(set(found.restarted)) :]:
         notes.append(f"That restarted {', '.join(sidecars)} too, which shares its address.")
     if not found.is_cured:

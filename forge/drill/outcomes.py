@@ -22,6 +22,14 @@ class PairOutcome(StrEnum):
     NOT_TESTED = "not-tested"
 
 
+class Outage(StrEnum):
+    """What a drill does to a target, as the words that follow the target's name in a sentence."""
+
+    REFUSAL = "refused connections"
+    SECOND_REFUSAL = "refused connections a second time"
+    STOP = "was stopped and started again"
+
+
 @dataclass(frozen=True, slots=True)
 class PairResult:
     """The result of one calling service, with all its replicas, and one of its dependencies.
@@ -30,6 +38,9 @@ class PairResult:
         detail: Why the pair was not tested or not judged, or how far its traffic has fallen.
         errors: The last error of a caller that stayed away. Secrets are masked.
         is_quiet: The caller sent all the time before the refusal, and has stopped.
+        after: The outage that gave this result.
+        had_connections, has_connections: For a caller that nobody calls, its lasting connections before the
+            outages, and its open ones after them.
     """
 
     caller: str
@@ -39,6 +50,9 @@ class PairResult:
     errors: tuple[str, ...] = ()
     is_quiet: bool = False
     was_restarted: bool = False
+    after: Outage = Outage.REFUSAL
+    had_connections: int = 0
+    has_connections: int = 0
 
     def __str__(self) -> str:
         return f"{shown_name(self.caller)} -> {self.dependency}"
@@ -55,13 +69,14 @@ class PairResult:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """Something that did not recover from a refusal. Secrets in its texts are masked.
+    """Something that did not recover from an outage. Secrets in its texts are masked.
 
     Attributes:
         service: The service at fault. If that is unknown, it is empty and `suspects` may have candidates.
         symptom: What was observed, such as an exit or failing requests.
         errors: The log lines that explain it.
         notes: What the restarts achieved, and what was left alone.
+        after: The outage that caused it.
     """
 
     service: str
@@ -69,17 +84,35 @@ class Finding:
     suspects: tuple[str, ...] = ()
     errors: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    after: Outage = Outage.REFUSAL
+
+
+@dataclass(frozen=True, slots=True)
+class Breakage:
+    """How a drill has left a system. The default is a system that works.
+
+    Attributes:
+        problem: Why the system does not work.
+        unrepaired: The services whose restart should repair it.
+        lacks_permission: A restart was needed, but not allowed.
+    """
+
+    problem: str = ""
+    unrepaired: tuple[str, ...] = ()
+    lacks_permission: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class TargetResult:
-    """What came of the refusals of one target.
+    """What came of the outages of one target.
 
     Attributes:
         outcome: `recovered`, `broken`, `skipped` or `not-judged`.
-        refusals: How many refusals were made. The first finding ends them.
+        refusals, stops: How many outages of each kind were made.
         recovered_after_s: The longest time for which requests kept failing after a restore.
-        affected: The callers whose connection one of the refusals has reset or refused.
+        affected: The callers whose connection one of the outages has ended or refused.
+        returned: The callers that connected again after the last outage.
+        left: How the last outage and any restarts have left the system.
     """
 
     target: Target
@@ -90,6 +123,9 @@ class TargetResult:
     notes: tuple[str, ...] = ()
     pairs: tuple[PairResult, ...] = ()
     affected: frozenset[str] = frozenset()
+    returned: frozenset[str] = frozenset()
+    stops: int = 0
+    left: Breakage = Breakage()
 
     @property
     def passes(self) -> bool:
@@ -105,8 +141,9 @@ class TargetResult:
         pairs = {pair.key: pair for pair in self.pairs}
         is_skipped = self.outcome is Outcome.SKIPPED
         outcome = PairOutcome.NOT_TESTED if is_skipped else PairOutcome.NOT_JUDGED
+        detail = "" if self.refusals else "the refusal was not made"
         for caller in self.target.callers:
-            pair = PairResult(caller, self.target.part.service, outcome, "the refusal was not made")
+            pair = PairResult(caller, self.target.part.service, outcome, detail)
             pairs.setdefault(pair.key, pair)
         return list(pairs.values())
 
@@ -115,6 +152,11 @@ class TargetResult:
         if self.findings:
             return self.with_notes(why)
         return replace(self, outcome=Outcome.NOT_JUDGED, pairs=tuple(self.doubts)).with_notes(why)
+
+    def with_outage(self, outage: Outage) -> TargetResult:
+        if outage is Outage.STOP:
+            return replace(self, stops=self.stops + 1)
+        return replace(self, refusals=self.refusals + 1)
 
     def with_restarted(self, service: str) -> TargetResult:
         pairs = [replace(one, was_restarted=True) if one.caller == service else one for one in self.pairs]
@@ -132,8 +174,9 @@ class DrillResult:
         untested: Why each other service was not a target.
         final_problem: Why the system does not work at the end, or an empty string.
         repair_command: The command that should fix the system in that case.
-        repeat_commands: The command that repeats the refusals of one target, by its label.
+        repeat_commands: The command that repeats the outages of one target, by its label.
         command_for_rest: The command that drills the targets which a broken system has left untried.
+        command_for_stops: The same drill with `--stop`, unless that was passed.
         may_need_restart: `--restart` would have let the drill go on.
         spared: The callers and dependencies that `--skip` names as pairs.
         restart_commands: The command that restarts each calling service.
@@ -146,6 +189,7 @@ class DrillResult:
     repair_command: str = ""
     repeat_commands: Mapping[str, str] = field(default_factory=dict)
     command_for_rest: str = ""
+    command_for_stops: str = ""
     may_need_restart: bool = False
     graph: CallGraph = field(default_factory=CallGraph)
     spared: frozenset[tuple[str, str]] = frozenset()

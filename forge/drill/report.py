@@ -8,7 +8,14 @@ from typing import Any
 
 from forge import api
 from forge.drill.outcomes import DrillResult, PairOutcome, PairResult, TargetResult
-from forge.drill.summary import doubt_lines, doubt_text, finding_lines, summary_lines, verdict_line
+from forge.drill.summary import (
+    doubt_lines,
+    doubt_text,
+    finding_lines,
+    separate_doubts,
+    summary_lines,
+    verdict_line,
+)
 from forge.drill.targets import Target, shown_name
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.wording import printable
@@ -59,9 +66,16 @@ def _result(row: TargetResult) -> str:
 
 
 def _notes(row: TargetResult) -> list[str]:
-    """Return a row's notes, and one for each caller for which its result does not speak."""
-    untested = [pair for pair in row.pairs if pair.outcome is PairOutcome.NOT_TESTED]
-    return [*row.notes, *(f"{shown_name(pair.caller)} was not tested: {pair.detail}" for pair in untested)]
+    """Return a row's notes, and one for each caller for which its result does not speak in full."""
+    notes = list(row.notes)
+    for pair in row.pairs:
+        caller = shown_name(pair.caller)
+        if pair.outcome is PairOutcome.NOT_TESTED:
+            notes.append(f"{caller} was not tested: {pair.detail}")
+        elif pair.outcome is PairOutcome.RECOVERED and pair.has_connections < pair.had_connections:
+            count = f"{pair.has_connections} of its {pair.had_connections} connections"
+            notes.append(f"{caller} holds {count}; a pool may have shrunk, or a subscription may be lost")
+    return notes
 
 
 def drill_json(result: DrillResult) -> dict[str, Any]:
@@ -103,6 +117,7 @@ def _row_json(row: TargetResult) -> dict[str, Any]:
         "outcome": row.outcome.value,
         "passed": row.passes,
         "refusals": row.refusals,
+        "stops": row.stops,
         "recoveredAfterSeconds": row.recovered_after_s if row.outcome is Outcome.RECOVERED else None,
         "findings": findings,
         "notes": _notes(row),
@@ -123,10 +138,8 @@ def junit_xml(result: DrillResult) -> str:
 
 def _junit_case(row: TargetResult, result: DrillResult) -> api.JUnitCase:
     name = f"refuse:{row.target.label}"
-    lines = []
-    for finding in row.findings:
-        lines += finding_lines(row, finding, result)
-    for pair in row.doubts:
+    lines = finding_lines(row, result)
+    for pair in separate_doubts(row):
         lines += doubt_lines(row, pair, result)
     message = "\n".join([*(lines or [_result(row)]), *_notes(row)])
     if row.outcome is Outcome.SKIPPED:

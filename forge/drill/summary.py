@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from forge.drill.outcomes import DrillResult, Finding, PairOutcome, PairResult, TargetResult
-from forge.drill.targets import shown_name
+from forge.drill.targets import Target, shown_name
 from forge.fault_run.outcome import Outcome
+from forge.fault_run.rejections import RateLimit
 from forge.fault_run.wording import printable
 from forge.plan.faults.calls import HOST
 
@@ -20,12 +21,11 @@ _LISTS = {
 def summary_lines(result: DrillResult) -> Iterator[str]:
     """Yield the lines below the table, which end with the verdict and any advice for a broken system."""
     for row in result.rows:
-        for finding in row.findings:
-            yield from finding_lines(row, finding, result)
+        yield from finding_lines(row, result)
         if row.findings:
             yield f"  To repeat it: {result.repeat_commands[row.target.label]}"
             yield ""
-        for pair in row.doubts:
+        for pair in separate_doubts(row):
             yield from doubt_lines(row, pair, result)
             yield ""
     yield from _closing_lists(result)
@@ -35,7 +35,7 @@ def summary_lines(result: DrillResult) -> Iterator[str]:
             f"{result.serial_limit_s:.3g} s. That can miss a leak in a connection pool."
         )
     yield verdict_line(result)
-    if result.final_problem:
+    if result.final_problem and not isinstance(result.final_problem, RateLimit):
         yield f"The system does not work now: {printable(result.final_problem)}"
     if result.repair_command:
         yield f"To fix it, run {result.repair_command}."
@@ -45,21 +45,42 @@ def summary_lines(result: DrillResult) -> Iterator[str]:
         yield "With --restart, the drill restarts the suspects itself to find the culprit, and goes on."
 
 
-def finding_lines(row: TargetResult, finding: Finding, result: DrillResult) -> list[str]:
-    again = " a second time" if row.refusals > 1 else ""
-    subject = _subject(finding.service, result) or "The system"
-    headline = f"{subject} never recovered after {row.target.label} refused connections{again}."
-    if finding.suspects:
-        headline += f" Suspects: {', '.join(result.graph.with_sidecars(finding.suspects))}"
-    return [headline, *_indented((finding.symptom, *finding.errors, *finding.notes))]
+def finding_lines(row: TargetResult, result: DrillResult) -> list[str]:
+    """Return a headline and its details for each of a row's findings."""
+    lines = []
+    for finding in row.findings:
+        subject = _subject(finding.service, result) or "The system"
+        errors = finding.errors
+        if absent := _only_absent_suspect(row, finding):
+            subject = f"{_subject(absent.caller, result)} did not reconnect, and the system"
+            errors = absent.errors or errors
+        headline = f"{subject} never recovered after {row.target.label} {finding.after}."
+        if finding.suspects:
+            headline += f" Suspects: {', '.join(result.graph.with_sidecars(finding.suspects))}"
+        lines += [headline, *_indented((finding.symptom, *errors, *finding.notes))]
+    return lines
+
+
+def _only_absent_suspect(row: TargetResult, finding: Finding) -> PairResult | None:
+    """Return the one caller that did not reconnect, if it is a suspect of a finding without a culprit."""
+    absent = [pair for pair in row.doubts if pair.outcome is PairOutcome.DID_NOT_RECONNECT]
+    # A caller that has been away since an earlier outage was not needed then.
+    if len(absent) == 1 and absent[0].caller in finding.suspects and absent[0].after is finding.after:
+        return absent[0]
+    return None
+
+
+def separate_doubts(row: TargetResult) -> list[PairResult]:
+    """Return the pairs in doubt that no finding's headline names."""
+    named = [_only_absent_suspect(row, finding) for finding in row.findings]
+    return [pair for pair in row.doubts if pair not in named]
 
 
 def doubt_lines(row: TargetResult, pair: PairResult, result: DrillResult) -> list[str]:
     """Say that a caller stayed away or went quiet, and how the user can find out whether it is broken."""
-    headline = (
-        f"{_subject(pair.caller, result)} {doubt_text(pair)} after {row.target.label} refused connections."
-    )
-    details = [*filter(None, [pair.detail]), *pair.errors]
+    headline = f"{_subject(pair.caller, result)} {doubt_text(pair)} after {row.target.label} {pair.after}."
+    details = [pair.detail] if pair.detail else []
+    details += [line for line in pair.errors if not any(line in one.errors for one in row.findings)]
     if pair.was_restarted:
         details.append("The drill has restarted it.")
     elif not result.is_left_broken_by(row):
@@ -68,9 +89,13 @@ def doubt_lines(row: TargetResult, pair: PairResult, result: DrillResult) -> lis
     if not (row.findings and (pair.was_restarted or result.is_left_broken_by(row))):
         headline += " It may be idle, or broken."
         details.append("To find out, drill with a --url or a --command that fails without it.")
+        if pair.outcome is PairOutcome.DID_NOT_RECONNECT:
+            details.append(
+                "If it calls only now and then, add a --recovery that is longer than its interval."
+            )
         if result.can_skip(pair):
             flag = f"--skip {shown_name(pair.caller)}@{pair.dependency}"
-            details.append(f"To leave it out, and its connections alone, add {flag}")
+            details.append(f"To leave it out, add {flag}")
     return [headline, *_indented(details)]
 
 
@@ -128,5 +153,36 @@ def verdict_line(result: DrillResult) -> str:
     if Outcome.BROKEN in outcomes:
         return f"{outcomes.count(Outcome.BROKEN)} of {judged} drilled targets left something broken."
     if not result.passes:
-        return f"{judged} of {len(outcomes)} targets were judged, so there is no verdict."
-    return "The tested callers recovered by themselves. Hangs, lost work and start-up order were not tested."
+        return "Recovery was not shown for every target, so there is no verdict."
+    return f"The tested callers recovered by themselves. {_scope_of_a_pass(result)}"
+
+
+def _scope_of_a_pass(result: DrillResult) -> str:
+    others = "Hangs, lost work and start-up order were not tested."
+    if result.command_for_stops:
+        restart = f"Connection resets were tested, and a restart was not: {result.command_for_stops}"
+        return f"{others} {restart}"
+    stopped = ", ".join(row.target.label for row in result.rows if row.stops)
+    spared = ", ".join(row.target.label for row in result.rows if not row.stops)
+    tested = f"Connection resets and a restart of {stopped}" if stopped else "Connection resets"
+    return f"{others} {tested} were tested" + (f", and a restart of {spared} was not." if spared else ".")
+
+
+def opening_lines(result: DrillResult, stopped: Collection[Target], hold_s: float) -> Iterator[str]:
+    """Yield what the drill is about to do to its targets, and what that can lose."""
+    aborts = "Open transactions will be aborted."
+    if result.command_for_stops:
+        yield f"Each target refuses its callers twice for {hold_s:g} s. {aborts}"
+        return
+    yield f"Each target refuses its callers for {hold_s:g} s. {aborts}"
+    targets = [row.target for row in result.rows]
+    if names := ", ".join(target.label for target in targets if target in stopped):
+        yield f"The drill then stops and starts {names}. Data that is held only in memory will be lost."
+    for target in targets:
+        service = target.part.service
+        skipped = sorted(shown_name(caller) for caller, dependency in result.spared if dependency == service)
+        if target not in stopped:
+            why = result.graph.why_no_restart(service)
+            yield f"{target.label} is not stopped, because {why}. It refuses its callers twice instead."
+        elif skipped:
+            yield f"The stop of {target.label} also cuts off {', '.join(skipped)}, which --skip names."

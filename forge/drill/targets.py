@@ -12,6 +12,9 @@ from forge.fault_run.callers import MEMBER, CallGraph, Part
 from forge.plan.faults.calls import HOST
 from forge.plan.faults.records import FaultMode
 
+_NEVER_CALLED = "never called; use a --url or a --command that needs it"
+_NO_PORT = "it listens on no TCP port, so that dependency may only order the start"
+
 
 @dataclass(frozen=True, slots=True)
 class Target:
@@ -76,7 +79,7 @@ def untested_pairs(graph: CallGraph, spared: Pairs) -> dict[tuple[str, str], str
         for name in graph.parts.keys() & set(part.depends_on) - graph.unobserved.keys():
             dependency = graph.service_of(name)
             if dependency != caller and caller not in graph.callers(dependency):
-                reasons[part.service, dependency] = "never called; use a --url or a --command that needs it"
+                reasons[part.service, dependency] = _NEVER_CALLED if name in graph.listeners else _NO_PORT
     return reasons
 
 

@@ -1,4 +1,4 @@
-"""Decide the result of one refusal from what was observed. No I/O.
+"""Decide the result of one outage from what was observed. No I/O.
 
 An idle connection pool and a dead subscriber look the same: neither connects again. So a caller that stays
 away gets no verdict, and only one that was seen to come back has recovered.
@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
-from forge.drill.outcomes import Finding, PairOutcome, PairResult, TargetResult
+from forge.drill.outcomes import Finding, Outage, PairOutcome, PairResult, TargetResult
 from forge.fault_run.outcome import Outcome
+from forge.fault_run.rejections import RateLimit
 
 _DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
 _ATTACH_AGAIN = (
@@ -21,11 +22,12 @@ _ATTACH_AGAIN = (
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """What one caller of a dependency did around a refusal.
+    """What one caller of a dependency did around an outage.
 
     Attributes:
         dependency: The target's service, or another one to which the caller's traffic has stopped.
         had_connection: The caller has lost a lasting connection.
+        may_be_hit: It called between the samples on both sides of the outage, or a stop has hidden its calls.
         has_called_during: It tried to call during the refusal, or only `Round.has_hit` can tell.
         has_returned: It has connected again. After a restart, this says whether it had done so before.
         is_connected: It has a connection to some replica of the dependency now.
@@ -33,11 +35,13 @@ class Caller:
         was_restarted: The search for a culprit has restarted it.
         why_spared: Why the refusal could not reach it, or an empty string.
         errors: The last error in its log.
+        had_connections, has_connections: As in `PairResult`.
     """
 
     name: str
     dependency: str
     had_connection: bool = False
+    may_be_hit: bool = False
     has_called_during: bool = False
     has_returned: bool = False
     is_connected: bool = False
@@ -45,10 +49,12 @@ class Caller:
     was_restarted: bool = False
     why_spared: str = ""
     errors: tuple[str, ...] = ()
+    had_connections: int = 0
+    has_connections: int = 0
 
     @property
     def stays_away(self) -> bool:
-        return self.had_connection and not self.has_returned
+        return (self.had_connection or self.may_be_hit) and not self.has_returned
 
     @property
     def is_missed(self) -> bool:
@@ -58,7 +64,7 @@ class Caller:
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """What was observed of one refusal.
+    """What was observed of one outage.
 
     Attributes:
         has_hit: The refusal has reset or refused a connection.
@@ -71,6 +77,8 @@ class Round:
         is_cured: That search's restarts have made the system work again.
         unobserved: Why the calls to the target could not be seen in the end, or an empty string.
         failed_for_s: For how long requests kept failing after the restore.
+        fails_after_reconnecting: The damage remained although nothing had exited, and each caller was back.
+        changed_addresses: A sentence for each address and published port that a stop has changed.
     """
 
     callers: Sequence[Caller] = ()
@@ -83,12 +91,17 @@ class Round:
     is_cured: bool = False
     unobserved: str = ""
     failed_for_s: float = 0.0
+    outage: Outage = Outage.REFUSAL
+    fails_after_reconnecting: bool = False
+    changed_addresses: Sequence[str] = ()
 
 
 def why_no_verdict(seen: Round) -> str:
-    """Return why a refusal says nothing about recovery, or an empty string."""
+    """Return why an outage says nothing about recovery, or an empty string."""
     if seen.lapse and not seen.has_target_crashed:
         return seen.lapse
+    if isinstance(seen.damage, RateLimit):
+        return seen.damage
     jobs = ", ".join(seen.possible_jobs)
     if jobs and seen.damage:
         return f"{jobs} exited with 0, and was not restarted. {_ATTACH_AGAIN}"
@@ -100,39 +113,75 @@ def why_no_verdict(seen: Round) -> str:
 
 
 def judge(so_far: TargetResult, seen: Round) -> TargetResult:
-    """Return a target's result after one more refusal."""
+    """Return a target's result after one more outage."""
     affected = set(so_far.affected)
     if seen.has_hit or seen.has_target_crashed:
         affected |= {one.name for one in seen.callers if one.had_connection or one.has_called_during}
-    result = replace(so_far, affected=frozenset(affected), pairs=_pairs(so_far, seen, affected))
-    if why := why_no_verdict(seen):
-        return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(why)
-    if seen.damage:
+    returned = frozenset(one.name for one in seen.callers if one.has_returned)
+    result = replace(so_far, affected=frozenset(affected), returned=returned)
+    reasons = _reasons_for_no_verdict(so_far, seen)
+    if reasons and so_far.findings:
+        return result.with_notes(*reasons)
+    if reasons:
+        pairs = _pairs(so_far, seen, affected, is_judged=False)
+        return replace(result, outcome=Outcome.NOT_JUDGED, pairs=pairs).with_notes(*reasons)
+    seen = replace(seen, findings=_all_findings(so_far, seen))
+    result = replace(result, pairs=_pairs(so_far, seen, affected, is_judged=True))
+    if seen.damage or seen.findings:
         return replace(result, outcome=Outcome.BROKEN, findings=tuple(seen.findings))
     if result.doubts:
-        return replace(result, outcome=Outcome.NOT_JUDGED)
+        return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(*seen.changed_addresses)
     if not any(pair.outcome is PairOutcome.RECOVERED for pair in result.pairs):
         return replace(result, outcome=Outcome.SKIPPED)
     slowest_s = max(so_far.recovered_after_s, seen.failed_for_s)
     return replace(result, outcome=Outcome.RECOVERED, recovered_after_s=slowest_s)
 
 
-def needs_another_refusal(seen: Round) -> bool:
-    """Whether a further refusal can show anything. Some clients recover once, and then never again."""
+def needs_another_outage(seen: Round) -> bool:
+    """Whether a further outage can show anything. Some clients recover once, and then never again."""
     if why_no_verdict(seen) or seen.damage:
         return False
     return any(caller.has_returned and not caller.silence for caller in seen.callers)
 
 
-def _pairs(so_far: TargetResult, seen: Round, affected: Collection[str]) -> tuple[PairResult, ...]:
+def _reasons_for_no_verdict(so_far: TargetResult, seen: Round) -> list[str]:
+    """Return the notes of an outage that proves nothing, or an empty list."""
+    if why := why_no_verdict(seen):
+        return [why, *seen.changed_addresses]
+    # A restart of a caller seems to cure a store that was only slow to start, or refills an empty one.
+    has_check = so_far.target.part.has_health_check
+    if seen.outage is not Outage.STOP or not seen.fails_after_reconnecting or (seen.is_cured and has_check):
+        return []
+    name = so_far.target.label
+    reasons = [f"each caller reconnected after the stop, but {seen.damage}"]
+    for finding in seen.findings:
+        reasons += [*finding.errors, *finding.notes]
+    advice = "" if has_check else "; give it a health check that passes only once it can serve"
+    return [*reasons, *seen.changed_addresses, f"{name} may be empty or still starting{advice}"]
+
+
+def _all_findings(so_far: TargetResult, seen: Round) -> list[Finding]:
+    """Return the earlier findings, and those of this outage that name another service."""
+    known = {finding.service for finding in so_far.findings}
+    new = [replace(one, after=seen.outage) for one in seen.findings if one.service not in known]
+    if new:
+        last = new.pop()
+        new.append(replace(last, notes=(*last.notes, *(f"{one}." for one in seen.changed_addresses))))
+    return [*so_far.findings, *new]
+
+
+def _pairs(
+    so_far: TargetResult, seen: Round, affected: Collection[str], *, is_judged: bool
+) -> tuple[PairResult, ...]:
     dependency = so_far.target.part.service
-    # A caller that stayed away has no connection left to lose, so a later refusal cannot clear it.
+    # A caller that stayed away has no connection left to lose, so a later outage cannot clear it.
     pairs = {pair.key: pair for pair in so_far.doubts}
     recovered = {pair.caller for pair in so_far.pairs if pair.outcome is PairOutcome.RECOVERED}
+    had_connections = {pair.key: pair.had_connections for pair in so_far.pairs}
     for caller in sorted(seen.callers, key=lambda one: one.dependency != dependency):
-        outcome, detail = _outcome(caller, seen, affected)
-        # A caller that moved to another replica in the first refusal has nothing to lose in the second.
-        if outcome is PairOutcome.NOT_TESTED and caller.is_connected and caller.name in recovered:
+        outcome, detail = _outcome(caller, seen, affected, is_judged=is_judged)
+        # The second outage may miss a caller that calls rarely, or has moved to another replica.
+        if outcome is PairOutcome.NOT_TESTED and caller.name in recovered:
             outcome, detail = PairOutcome.RECOVERED, ""
         if caller.dependency != dependency:
             own = pairs.get((caller.name, dependency))
@@ -147,22 +196,28 @@ def _pairs(so_far: TargetResult, seen: Round, affected: Collection[str]) -> tupl
             caller.errors,
             is_quiet=bool(caller.silence),
             was_restarted=caller.was_restarted,
+            after=seen.outage,
+            had_connections=had_connections.get((caller.name, caller.dependency)) or caller.had_connections,
+            has_connections=caller.has_connections,
         )
         if pair.key not in pairs or outcome is PairOutcome.BROKEN:
             pairs[pair.key] = pair
     return tuple(pairs[key] for key in sorted(pairs))
 
 
-def _outcome(caller: Caller, seen: Round, affected: Collection[str]) -> tuple[PairOutcome, str]:
+def _outcome(
+    caller: Caller, seen: Round, affected: Collection[str], *, is_judged: bool
+) -> tuple[PairOutcome, str]:
     """Return the outcome of one pair, with its reason."""
     is_away = not caller.has_returned
+    is_silent_poller = bool(caller.silence) and not caller.had_connection
     rules = (
         (caller.why_spared, PairOutcome.NOT_TESTED, caller.why_spared),
-        (why_no_verdict(seen), PairOutcome.NOT_JUDGED, ""),
+        (not is_judged, PairOutcome.NOT_JUDGED, ""),
         (any(one.service == caller.name for one in seen.findings), PairOutcome.BROKEN, ""),
         (caller.was_restarted and is_away, PairOutcome.DID_NOT_RECONNECT, ""),
         (caller.was_restarted, PairOutcome.NOT_JUDGED, "it was restarted"),
-        (caller.stays_away, PairOutcome.DID_NOT_RECONNECT, ""),
+        (caller.stays_away and not is_silent_poller, PairOutcome.DID_NOT_RECONNECT, ""),
         (seen.damage and not seen.is_cured, PairOutcome.NOT_JUDGED, "the system stayed broken"),
         (caller.silence, PairOutcome.WENT_QUIET, caller.silence),
         (is_away and caller.is_connected, PairOutcome.NOT_TESTED, "it uses another replica; drill that one"),

@@ -59,7 +59,10 @@ class AttachedRounds(Rounds):
 
     def parts(self) -> list[Part]:
         checked = {one.name for one in self.located.required_attachment().containers if one.has_health_check}
-        return [replace(part, runs_checks=True) if part.name in checked else part for part in super().parts()]
+        return [
+            replace(part, runs_checks=True, has_health_check=True) if part.name in checked else part
+            for part in super().parts()
+        ]
 
     def _restart_services(self, names: Sequence[str]) -> Collection[str]:
         self.lab.note(f"the {self.command} restarts {', '.join(names)}")

@@ -28,6 +28,7 @@ class Part:
         depends_on: The services that it is declared to need.
         network_owner: For a sidecar, the service whose network it uses. Its calls count as that service's.
         runs_checks: Its health check runs a command, whose connections look like the service's own.
+        has_health_check: A health check or a readiness probe says when it has finished starting.
     """
 
     name: str
@@ -41,6 +42,7 @@ class Part:
     depends_on: tuple[str, ...] = ()
     network_owner: str = ""
     runs_checks: bool = False
+    has_health_check: bool = False
 
     @property
     def is_workload(self) -> bool:

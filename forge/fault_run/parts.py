@@ -57,6 +57,7 @@ def part_of_service(service: Service, replica_of: str, command: Sequence[str], t
         why_no_restart=f"it keeps data in the tmpfs at {tmpfs}" if tmpfs else "",
         depends_on=tuple(one.name for one in service.depends_on),
         runs_checks=service.health_check is not None and service.health_check.type not in ("tcp", "http"),
+        has_health_check=service.health_check is not None,
     )
 
 
@@ -81,4 +82,5 @@ def part_of_workload(workload: Workload, *, may_replace_pods: bool) -> Part:
         is_replicated_store=workload.target.kind == "StatefulSet" and replicas(manifest) > 1,
         why_no_restart=why_no_restart,
         runs_checks=any("exec" in (first.get(probe) or {}) for probe in ("livenessProbe", "readinessProbe")),
+        has_health_check=any(one.get("readinessProbe") for one in pod_spec(manifest)["containers"]),
     )

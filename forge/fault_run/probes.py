@@ -10,6 +10,7 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from http import HTTPStatus
 from pathlib import PurePosixPath
 
 import httpx
@@ -25,6 +26,8 @@ TIMEOUT_S = 2.0
 """The default of `--request-timeout`."""
 _MAX_REDIRECTS = 10
 _THIS_MACHINE = ("127.0.0.1", "localhost", "::1")
+_STATUS = r"(?i)\b(?:status|error|code|HTTP[/\d.]*)\W{{1,3}}{0}\b|\b{0}\W{{1,3}}(?:{1}|Client Error)"
+"""An HTTP status with its phrase, as `--url`, curl, wget or an HTTP library reports it."""
 _HINTS = {
     "CERTIFICATE_VERIFY_FAILED": "to accept a certificate that this machine does not trust, pass -k",
     r"status 40[137]\b": "the page needs credentials; pass a header, as in -H @headers.txt",
@@ -52,6 +55,11 @@ def hint_for(problem: str) -> str:
         if re.search(pattern, problem):
             return hint
     return "try the request by hand; a lab that starts slowly needs a longer --recovery"
+
+
+def has_status(failure: str, status: HTTPStatus) -> bool:
+    """Whether the text of a failed request, or the last line of a failed command, names this status."""
+    return re.search(_STATUS.format(status.value, status.phrase), failure) is not None
 
 
 class Landing:

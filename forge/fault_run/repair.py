@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from forge.errors import Unhealthy
 from forge.fault_run.callers import CallGraph, suspects
+from forge.fault_run.rejections import RateLimit
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.waits import Judge
 
@@ -27,7 +28,7 @@ class Diagnosis:
         restarted: The services that were restarted, in order.
         culprit: The running service whose restart made the system work again, if that proves it guilty.
         moved: The restarted services that came back at another address. A caller may have kept the old one.
-        is_cured: The system works again.
+        problem: Why the system did not work after the last restart, or an empty string.
     """
 
     exited: tuple[str, ...] = ()
@@ -36,7 +37,16 @@ class Diagnosis:
     restarted: tuple[str, ...] = ()
     culprit: str = ""
     moved: tuple[str, ...] = ()
-    is_cured: bool = False
+    problem: str = ""
+
+    @property
+    def is_cured(self) -> bool:
+        return bool(self.restarted) and not self.problem
+
+    @property
+    def may_hide_a_bug(self) -> bool:
+        """Whether running suspects were restarted before the culprit, which would cure their own bugs."""
+        return bool(self.culprit) and bool(set(self.restarted) - {*self.exited, self.culprit})
 
     @property
     def can_be_repaired(self) -> bool:
@@ -53,6 +63,8 @@ class Diagnosis:
         if not self.restarted:
             return ""
         *earlier, last = self.restarted
+        if isinstance(self.problem, RateLimit):
+            return f"After restarting {', '.join(self.restarted)}, a rate limit ended the search."
         if not self.is_cured:
             return f"Restarting {', '.join(self.restarted)} did not cure it."
         if self.moved and not self.culprit and last not in self.exited:
@@ -123,16 +135,18 @@ class Repairer:
             if problem and len(found.exited) > 1 and (again := self._still_exited(found)):
                 self._restart(found, again)
                 problem = remaining_problem()
-            if not problem or self._still_exited(found):
-                return replace(found, is_cured=not problem)
+            found = replace(found, problem=problem)
+            if _ends_search(problem) or self._still_exited(found):
+                return found
         for suspect in found.suspects:
             if suspect in found.off_limits:
                 continue
             may_be_stale = any(suspect in self._graph.callers(moved) for moved in found.moved)
             before_restart([suspect])
             found = self._restart(found, [suspect])
-            if not remaining_problem():
-                return replace(found, culprit="" if may_be_stale else suspect, is_cured=True)
+            found = replace(found, problem=remaining_problem())
+            if _ends_search(found.problem):
+                return replace(found, culprit="" if may_be_stale or found.problem else suspect)
         return found
 
     def _still_exited(self, found: Diagnosis) -> list[str]:
@@ -150,3 +164,8 @@ class Repairer:
             restarted=(*found.restarted, *services),
             moved=(*found.moved, *self._graph.services_of(moved)),
         )
+
+
+def _ends_search(problem: str) -> bool:
+    # A restart may reset a rate limit's counter, and that service would then seem to be the culprit.
+    return not problem or isinstance(problem, RateLimit)

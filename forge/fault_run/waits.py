@@ -20,7 +20,7 @@ from forge.api.observations import Request
 from forge.api.traffic import recording_since, sender_of
 from forge.app.readiness.waits import configured_uptime_s
 from forge.errors import ForgeError, Interrupted, LockHeld, Unhealthy
-from forge.fault_run import health
+from forge.fault_run import health, rejections
 from forge.fault_run.health import Ailment, Restart
 from forge.fault_run.probes import Probe, RequestFailed, hint_for
 from forge.fault_run.rounds import Rounds
@@ -34,6 +34,8 @@ _BASELINE_S = 3.0
 _POLL_S = 0.3
 _RETRY_S = 1.0
 _LOOK_FOR_EXITS_S = 2.0
+SLOW_RECOVERY_S = 5.0
+"""After this long, a wait tells the user what it is waiting for."""
 _LONGEST_BACK_OFF_S = 300.0
 """The longest time that the kubelet waits before it starts a crashed container again. Docker's is shorter."""
 _LAST_REQUEST_S = 0.1
@@ -164,6 +166,7 @@ class Judge:
         *,
         restarts: bool,
         on_restore: Callable[[], None] = lambda: None,
+        on_delay: Callable[[str], None] | None = None,
     ) -> Aftermath:
         """Hold a fault, restore it, and wait until the lab works again.
 
@@ -171,6 +174,8 @@ class Judge:
 
         Args:
             restarts: The restore starts programs, which must then stay up for a while, as for `up`.
+            on_restore: Is called after the restore. The recovery time begins when it returns.
+            on_delay: As for `await_working`.
         """
         self.has_met_a_fault = True
         lapse = ""
@@ -188,7 +193,7 @@ class Judge:
             is_unfinished = True
         restored_at = time.time()
         on_restore()
-        damage = self.await_working(self.min_uptime_s if restarts else 0.0)
+        damage = self.await_working(self.min_uptime_s if restarts else 0.0, on_delay=on_delay)
         if is_unfinished and not damage and self._lab.fault.active():
             try:
                 self._lab.fault.restore()
@@ -196,16 +201,22 @@ class Judge:
                 damage = self.mask(str(error))
         return Aftermath(restored_at, damage, lapse, has_hit)
 
-    def await_working(self, min_uptime_s: float = 0.0, since: float | None = None) -> str:
+    def await_working(
+        self,
+        min_uptime_s: float = 0.0,
+        since: float | None = None,
+        on_delay: Callable[[str], None] | None = None,
+    ) -> str:
         """Wait until the lab is healthy and its last requests have succeeded, and pause the traffic.
 
         Args:
             min_uptime_s: How long a program that has just started must first stay up.
             since: The Unix time from which requests count, if they have been running for a while.
+            on_delay: Is called once with what still fails, if the wait takes over SLOW_RECOVERY_S.
 
         Returns:
             The problem that remains when the recovery time has run out, or when a service has exited that
-            nothing will restart. An empty string if the lab works.
+            nothing will restart. An empty string if the lab works. A `RateLimit` if each failure is a 429.
         """
         timing = self.timing
         deadline = _Deadline(self._rounds, timing.recovery_s)
@@ -218,6 +229,7 @@ class Judge:
         while True:
             latest, are_enough = timing.evidence(self._sender.requests_since(began))
             failed = _failures(latest)
+            symptom = verdicts.cause(failed[-1], self.mask) if failed else ""
             if are_enough and not failed:
                 ailing = first_look.result() if first_look else self.ailments()
                 exited = _exited(ailing)
@@ -227,6 +239,7 @@ class Judge:
                     if exited or not _failures(latest):
                         return self._describe(exited or ailing)
                     self._sender.resume()
+                symptom = self._describe(ailing)
             elif failed and time.time() >= look_at:
                 look_at = time.time() + _LOOK_FOR_EXITS_S
                 if self._rounds.has_lost_a_server() and (exited := _exited(self.ailments())):
@@ -234,8 +247,10 @@ class Judge:
                     return self._describe(exited)
             if failed and deadline.has_passed(failed[-1].at):
                 self._sender.pause()
-                count = f"{len(failed)} of the last {len(latest)} requests"
-                return f"{count} fail after {timing.recovery_s:g} s: {verdicts.cause(failed[-1], self.mask)}"
+                return self._describe_failures(latest)
+            if on_delay and symptom and time.time() >= began + SLOW_RECOVERY_S:
+                on_delay(symptom)
+                on_delay = None
             if failed or are_enough:
                 first_look = None  # that status is out of date by the next poll
             time.sleep(_POLL_S)
@@ -283,6 +298,12 @@ class Judge:
         between_runs = periodic & self.periodic
         found = health.ailments(status, asked_at, self.min_uptime_s, self._rounds.facts.exited, self._silent)
         return [one for one in found if one.name not in between_runs]
+
+    def _describe_failures(self, latest: Sequence[Request]) -> str:
+        failed = _failures(latest)
+        count = f"{len(failed)} of the last {len(latest)} requests"
+        problem = f"{count} fail after {self.timing.recovery_s:g} s: {verdicts.cause(failed[-1], self.mask)}"
+        return rejections.rate_limit(problem) if rejections.are_rate_limited(failed) else problem
 
     def _describe(self, ailing: Sequence[Ailment]) -> str:
         if not ailing:

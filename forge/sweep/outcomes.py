@@ -16,6 +16,7 @@ from forge.api.evidence import Recording, missed_rate, missing_evidence
 from forge.api.observations import FaultSpan, Request
 from forge.app.systems.base import OWN_LAB, System
 from forge.fault_run.outcome import Outcome
+from forge.fault_run.rejections import RateLimit, are_rate_limited, rate_limit
 from forge.fault_run.reset import LabSurvey, ResetMethod
 from forge.sweep.intervals import Interval
 from forge.sweep.selection import Experiment
@@ -169,6 +170,8 @@ def judge(
     if latencies:
         row = replace(row, median_s=statistics.median(latencies), slowest_s=max(latencies))
     row = replace(row, failed_share=_failed_share(requests, span))
+    if isinstance(damage, RateLimit):
+        return row.with_notes(damage)
     if damage:
         return replace(row, outcome=Outcome.BROKEN).with_notes(damage)
     if span.idle and not failed:
@@ -182,6 +185,8 @@ def judge(
         return _with_needed_hold(_recovered(row, span, requests, hold_s), hold_s)
     if not failed:
         return row.with_notes("no request was answered or failed during the fault; raise --hold")
+    if are_rate_limited(failed) and not experiment.is_outage_expected:
+        return row.with_notes(rate_limit("each failed request had the status 429"))
     return _with_needed_hold(replace(row, outcome=Outcome.DOWN), hold_s)
 
 

@@ -19,6 +19,7 @@ from forge.errors import ForgeError, ToolMissing, UsageError
 from forge.fault_run.callers import CallGraph, call_graph
 from forge.fault_run.error_lines import erring_services, error_lines
 from forge.fault_run.outcome import DOES_NOT_APPLY, Outcome
+from forge.fault_run.rejections import credentials_note
 from forge.fault_run.repair import Repairer
 from forge.fault_run.reset import ResetMethod
 from forge.fault_run.rounds import Rounds
@@ -278,6 +279,8 @@ class Sweep:
             row = replace(row, outcome=Outcome.NOT_JUDGED, notes=notes, recovered_after_s=None)
         elif row.outcome is Outcome.BROKEN:
             row = self._explained(with_remarks(row, remarks), period.began, after)
+            if note := credentials_note(after.damage, is_cured=not self._damage):
+                row = row.with_notes(note)
         else:
             row = with_remarks(row, remarks)
         self._tries.append(period)

@@ -39,6 +39,8 @@ HELM_3 = "3.19"
 VALKEY = "9.1"
 CADDY = "2.11"
 PATRONI = "4.1.0"
+RABBITMQ = "4"
+PIKA = "1.3.2"
 PODMAN_COMPOSE = "1.6.0"
 PODMAN = "5.8.2"
 LLAMA_CPP = "9222"
@@ -182,6 +184,16 @@ def caddy() -> Path:
 def patroni() -> Path:
     """Return a folder of Python packages with Patroni and its drivers. Raises CannotFetch."""
     return _from_pypi("patroni", PATRONI, "[etcd3,psycopg2-binary]")
+
+
+def rabbitmq() -> Path:
+    """The prefix of RabbitMQ and its Erlang. Raises CannotFetch."""
+    return _from_conda(_caches() / f"rabbitmq-{RABBITMQ}", f"rabbitmq-server={RABBITMQ}")
+
+
+def pika() -> Path:
+    """A folder for PYTHONPATH with RabbitMQ's client library. Raises CannotFetch."""
+    return _from_pypi("pika", PIKA)
 
 
 def podman_compose() -> Path:
@@ -392,6 +404,8 @@ def main() -> int:
         if sys.argv[1:] == ["long"]:
             sys.stdout.write(f"nats: {nats_server()}\n")
             sys.stdout.write(f"patroni: {unsupported() or patroni()}\n")
+            sys.stdout.write(f"rabbitmq: {unsupported() or rabbitmq()}\n")
+            sys.stdout.write(f"pika: {pika()}\n")
             sys.stdout.write(f"podman-compose: {podman_compose()}\n")
             sys.stdout.write(f"caddy: {unsupported() or caddy()}\n")
             sys.stdout.write(f"ollama: {unsupported() or ollama()}\n")

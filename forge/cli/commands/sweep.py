@@ -170,6 +170,10 @@ def drill(
         list[str] | None,
         Option(metavar="[CALLER@]NAME", help="Leave out a target, or one of its callers. Repeatable."),
     ] = None,
+    stop: Annotated[
+        bool,
+        Option("--stop", help="Make the second outage a real restart. Data held only in memory is lost."),
+    ] = False,
     restart: Annotated[
         bool,
         Option("--restart", help="Restart edited processes first, and the suspects after a finding."),
@@ -177,7 +181,7 @@ def drill(
     ignore_edits: Annotated[
         bool, Option("--ignore-edits", help="Drill even if a process runs code that has since been edited.")
     ] = False,
-    hold: Annotated[float, _time_option("Seconds for which each refusal lasts.")] = _HOLD_S,
+    hold: Annotated[float, _time_option("Seconds for which each outage lasts.")] = _HOLD_S,
     rest: Rest = _REST_S,
     recovery: Annotated[
         float, _time_option("Seconds within which everything must work again.")
@@ -193,13 +197,13 @@ def drill(
     """Check that each caller recovers from a dependency's outage.
 
     Watches which services call which. Each called service then resets its connections and refuses new
-    ones, twice. Nothing is killed, but open transactions are aborted. Exits with 6 if a service does not
-    recover, or if there is no verdict, as when a caller does not reconnect. Use a request that needs
-    every dependency.
+    ones, twice, which aborts open transactions. With --stop, it is stopped and started again the second
+    time. Exits with 6 if a service does not recover, or if there is no verdict, as when a caller does not
+    reconnect. Use a request that needs every dependency.
 
     \b
     Examples:
-      praxis-forge fault drill --command 'make smoke'
+      praxis-forge fault drill --stop --command 'make smoke'
       praxis-forge fault drill db --url http://127.0.0.1:8080/orders --skip reports@db
     """
     from forge.cli.drill import DrillRun
@@ -225,7 +229,7 @@ def drill(
         # A drill never resets a lab, so its `--restart` means nothing to the rounds.
         rounds = _rounds(located, timeout, "drill", may_restart=False)
         with rounds.lab:
-            DrillRun(rounds, console, _with_repeated(run_flags)).run()
+            DrillRun(rounds, console, _with_repeated(run_flags), stops=stop, timeout_s=timeout).run()
 
 
 def _timing(

@@ -2,7 +2,9 @@
 
 import pytest
 
-from forge.drill.baseline import has_slowed_down, is_overdue
+from forge.drill.baseline import calls_made, has_slowed_down, is_overdue
+from forge.drill.steady import Sample
+from forge.plan.faults.calls import Call, CallActivity, CallSnapshot
 
 
 @pytest.mark.parametrize(
@@ -23,3 +25,18 @@ def test_an_overdue_request(alone_s, waited_s, expected):
 )
 def test_a_slow_queue(latencies, expected):
     assert has_slowed_down(latencies, alone_s=0.105) == expected
+
+
+@pytest.mark.parametrize(
+    ("looks", "is_kept"),
+    [
+        pytest.param([(3, ()), (3, ()), (3, ())], False, id="only during the start-up"),
+        pytest.param([(3, ()), (3, ()), (4, ())], True, id="a short call"),
+        pytest.param([(3, (1,)), (3, (1,)), (3, (1,))], True, id="an idle connection"),
+        pytest.param([(0, ()), (0, (1,)), (0, ())], True, id="a connection whose packets are not counted"),
+    ],
+)
+def test_the_baseline_has_only_the_calls_since_its_first_sample(looks, is_kept):
+    call = Call("web", "db", 80)
+    samples = [Sample(0, CallSnapshot({call: CallActivity(frozenset(ports), sent)})) for sent, ports in looks]
+    assert (call in calls_made(samples).calls) == is_kept

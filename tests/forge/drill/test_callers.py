@@ -101,6 +101,38 @@ def test_only_a_regular_caller_without_a_lasting_connection_is_missed(regular, l
     ]
 
 
+def described(name, seen, unseen=()):
+    return next(one for one in describe(DB_1, GRAPH, seen, {}, (), unseen) if one.name == name)
+
+
+@pytest.mark.parametrize(
+    ("counts", "unseen", "stays_away"),
+    [
+        pytest.param([1, 1, 1, 1, 1], (), False, id="the outage misses it"),
+        pytest.param([0, 1, 1, 1, 1], (), False, id="its last call was before the outage"),
+        pytest.param([1, 1, 2, 2, 2], (), True, id="it calls while the refusal is being made"),
+        pytest.param([1, 1, 1, 2, 2], (), True, id="it calls just before the restore"),
+        pytest.param([1, 1, 2, 2, 3], (), False, id="it calls again"),
+        pytest.param([1, 1, 1, 1, 1], ("cron",), True, id="a stopped target cannot count its call"),
+        pytest.param([1, 1, 1, 1, 2], ("cron",), False, id="it calls again after a stop"),
+    ],
+)
+def test_a_poller_that_was_hit_must_call_again(counts, unseen, stays_away):
+    seen = looks("cron>db-1", *([count] for count in counts))
+    assert described("cron", seen, unseen).stays_away == stays_away
+
+
+def test_a_stop_does_not_hit_a_caller_that_has_moved_to_another_replica():
+    moved = looks("web-1>db-2", [1, 1], [1, 1], [1, 1], [1, 1])
+    assert not described("web", moved, ("web",)).stays_away
+
+
+@pytest.mark.parametrize(("name", "counts"), [("worker", (2, 1)), ("web", (0, 0))])
+def test_only_a_workers_lasting_connections_are_counted(name, counts):
+    caller = described(name, looks(f"{name}-2>db-1", [2, 1, 2], [3, 1, 2, 3], [3], [4, 4]))
+    assert (caller.had_connections, caller.has_connections) == counts
+
+
 @pytest.mark.parametrize(("at_its_end", "expected"), [(5, False), (6, True)])
 def test_only_an_attempt_between_the_reset_and_the_restore_has_met_the_refusal(at_its_end, expected):
     seen = looks("cron>db-1", [1], [2], [5], [at_its_end], [9])

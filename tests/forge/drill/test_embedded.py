@@ -114,6 +114,33 @@ def test_a_caller_that_polls_every_two_seconds_must_call_again(tmp_path):
         assert pairs(forge) == {"poller": "went-quiet", "web": "recovered"}
 
 
+@pytest.mark.long
+@pytest.mark.parametrize(("status", "outcome"), [(429, "not-judged"), (401, "broken")])
+def test_a_page_that_begins_to_reject_the_requests(tmp_path, status, outcome):
+    rejecting = "        try:\n            ask()\n        except OSError:\n            Page.status = STATUS\n"
+    page = WEB.replace("        ask()\n", rejecting.replace("STATUS", str(status)))
+    page = page.replace("send_response(200)", "send_response(getattr(Page, 'status', 200))")
+    with lab_of(tmp_path, web=(page, "fixed")) as forge:
+        forge("up")
+        output, rows = drill(forge, URL, "--recovery=5s", check=6)
+        assert rows["store"]["outcome"] == outcome
+        assert ("lower --rate" in output, "may have expired" in output) == (status == 429, status == 401)
+        assert ("To fix it" in output) == (status == 401)
+
+
+@pytest.mark.long
+def test_a_bug_that_the_search_has_hidden_is_found_after_one_more_refusal(tmp_path):
+    beat = WORKER.replace("        ask()\n", "        ask()\n        open('../beat', 'w')\n")
+    page = WEB.replace(
+        "        ask()\n", "        ask()\n        assert time.time() < os.path.getmtime('../beat') + 3\n"
+    )
+    with lab_of(tmp_path, web=(page, "keeps"), worker=(beat, "keeps")) as forge:
+        done = forge("fault", "drill", URL, *QUICK, "--restart", "--recovery=8s", "--hold=3s", check=6)
+        assert sorted(re.findall("(?m)^(.*) never recovered", done.stdout)) == ["web", "worker"]
+        assert done.stderr.index("still failing after 5 s") < done.stderr.index("never recovered")
+        assert done.stderr.index("never recovered") < done.stderr.index("one more outage")
+
+
 def test_a_lab_that_the_drill_has_made_is_repaired_without_asking(tmp_path):
     with lab_of(tmp_path, web=(WEB, "keeps")) as forge:
         # A lab that writes to its folder is not disposable.

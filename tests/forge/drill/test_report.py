@@ -5,12 +5,23 @@ from dataclasses import replace
 
 import pytest
 
-from forge.drill.outcomes import DrillResult
+from forge.drill.outcomes import DrillResult, Finding, Outage
 from forge.drill.report import drill_json, junit_xml
-from forge.drill.summary import summary_lines
+from forge.drill.summary import opening_lines, summary_lines
 from forge.drill.targets import choose_targets
 from forge.drill.verdict import Round
-from tests.forge.drill.test_verdict import AWAY, BACK, CULPRIT, CURED, DAMAGE, OCCASIONAL, QUIET, WEB, judged
+from tests.forge.drill.test_verdict import (
+    AWAY,
+    BACK,
+    CULPRIT,
+    CURED,
+    DAMAGE,
+    OCCASIONAL,
+    POLLER,
+    QUIET,
+    WEB,
+    judged,
+)
 from tests.forge.fault_run.graphs import graph, part
 
 SHOP = graph("web>db worker>db", part("web", depends_on=("db", "cache")), part("cache"))
@@ -27,13 +38,74 @@ def said(result):
 
 
 def test_a_pass_lists_what_it_has_not_tested():
-    assert said(drilled(Round([WEB, OCCASIONAL]), clusters=["dev"])).splitlines() == [
+    assert said(
+        drilled(Round([WEB, OCCASIONAL]), clusters=["dev"], command_for_stops="drill --stop")
+    ).splitlines() == [
         "Recovered: web -> db.",
         "Not tested: web -> cache (never called; use a --url or a --command that needs it).",
         "Not tested: worker -> db (it did not call again).",
         "Not tested: the API server of dev (try `praxis-forge fault partition WORKLOAD --peer dev/api`).",
-        "The tested callers recovered by themselves. Hangs, lost work and start-up order were not tested.",
+        (
+            "The tested callers recovered by themselves. Hangs, lost work and start-up order were not tested. "
+            "Connection resets were tested, and a restart was not: drill --stop"
+        ),
     ]
+
+
+@pytest.mark.parametrize(
+    ("second", "ending"),
+    [
+        (Outage.STOP, "Connection resets and a restart of db were tested."),
+        (Outage.SECOND_REFUSAL, "Connection resets were tested, and a restart of db was not."),
+    ],
+)
+def test_a_pass_with_stop_says_what_was_restarted(second, ending):
+    assert said(DrillResult([judged(Round([WEB]), Round([WEB], outage=second))])).endswith(ending)
+
+
+@pytest.mark.parametrize(
+    ("why_not", "expected"),
+    [
+        ("", "stops and starts db. Data that is held only in memory will be lost."),
+        ("it keeps data in a tmpfs", "db is not stopped, because it keeps data in a tmpfs."),
+    ],
+)
+def test_a_drill_first_says_what_it_will_stop(why_not, expected):
+    result = drilled(Round([WEB]), graph("web>db", part("db", why_no_restart=why_not)))
+    _, line = opening_lines(result, [] if why_not else [result.rows[0].target], 5)
+    assert expected in line
+
+
+def test_a_dependency_without_a_port_gets_no_advice_that_cannot_be_followed():
+    text = said(drilled(Round([WEB, BACK]), replace(SHOP, listeners=SHOP.listeners - {"cache"})))
+    assert ("only order the start" in text, "use a --url" in text) == (True, False)
+
+
+@pytest.mark.parametrize(("now", "is_noted"), [(1, True), (2, False)])
+def test_a_pass_counts_a_workers_connections_from_before_the_first_outage(now, is_noted):
+    first = Round([replace(BACK, had_connections=2, has_connections=1)])
+    second = Round([replace(BACK, had_connections=1, has_connections=now)])
+    data = drill_json(DrillResult([judged(first, second)]))
+    note = "worker holds 1 of its 2 connections; a pool may have shrunk, or a subscription may be lost"
+    assert (data["passed"], data["targets"][0]["notes"]) == (True, [note] if is_noted else [])
+
+
+@pytest.mark.parametrize(
+    ("worker", "subject"),
+    [(BACK, "web did not reconnect, and the system"), (AWAY, "The system")],
+    ids=["one caller is away", "two are"],
+)
+def test_the_headline_names_the_one_suspect_that_did_not_reconnect(worker, subject):
+    error = "web | connection is closed"
+    away = replace(WEB, has_returned=False, errors=(error,))
+    finding = Finding("", "requests fail", ("web", "worker"), (error,))
+    text = said(drilled(Round([away, worker], damage="requests fail", findings=[finding])))
+    assert text.startswith(f"{subject} never recovered after db refused connections.")
+    assert text.count(error) == 1
+
+
+def test_the_advice_for_a_slow_poller_has_a_longer_recovery():
+    assert "--recovery that is longer than its interval" in said(drilled(Round([WEB, POLLER])))
 
 
 @pytest.mark.parametrize(("worker", "words"), [(AWAY, "did not reconnect"), (QUIET, "went quiet")])

@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from forge.drill.outcomes import DrillResult, Finding, TargetResult
+from forge.drill.outcomes import DrillResult, Finding, Outage, TargetResult
 from forge.drill.targets import choose_targets
-from forge.drill.verdict import Caller, Round, judge, needs_another_refusal
+from forge.drill.verdict import Caller, Round, judge, needs_another_outage
 from forge.fault_run.outcome import Outcome
+from forge.fault_run.rejections import rate_limit
 from tests.forge.fault_run.graphs import graph
 
 (DB,), _ = choose_targets(graph("web>db worker>db"), [], [])
@@ -20,16 +21,18 @@ QUIET_ELSEWHERE = Caller("worker", "cache", silence="it fell silent")
 DAMAGE = {"damage": "requests fail", "findings": [Finding("web", "requests fail")]}
 CURED = {**DAMAGE, "is_cured": True}
 CULPRIT = replace(WEB, has_returned=False, was_restarted=True)
+POLLER = replace(OCCASIONAL, may_be_hit=True)
+AFTER_STOP = {"outage": Outage.STOP, "fails_after_reconnecting": True}
 
 
 def row(name, expected, *rounds):
     return pytest.param(rounds, expected, id=name)
 
 
-def judged(*rounds):
-    result = TargetResult(DB, Outcome.SKIPPED)
+def judged(*rounds, target=DB):
+    result = TargetResult(target, Outcome.SKIPPED)
     for seen in rounds:
-        result = judge(replace(result, refusals=result.refusals + 1), seen)
+        result = judge(result.with_outage(seen.outage), seen)
     return result
 
 
@@ -92,10 +95,54 @@ def judged(*rounds):
             Round([replace(OCCASIONAL, is_connected=True)]),
         ),
         row(
-            "a caller is not seen after the second refusal",
-            "skipped: not-tested",
+            "the second refusal misses a caller that came back",
+            "recovered: recovered",
             Round([BACK]),
             Round([OCCASIONAL]),
+        ),
+        row(
+            "a poller is hit and stays away", "not-judged: recovered did-not-reconnect", Round([WEB, POLLER])
+        ),
+        row(
+            "a regular poller is hit and stops",
+            "not-judged: recovered went-quiet",
+            Round([WEB, replace(POLLER, silence="it fell silent")]),
+        ),
+        row(
+            "a poller survives only the first refusal",
+            "not-judged: did-not-reconnect",
+            Round([replace(POLLER, has_called_during=True, has_returned=True)]),
+            Round([POLLER]),
+        ),
+        row(
+            "damage stays a finding while the callers are unobserved",
+            "broken: broken did-not-reconnect",
+            Round([CULPRIT, AWAY], unobserved="no nft", **DAMAGE),
+        ),
+        row(
+            "a doubtful pair breaks in the second refusal",
+            "broken: broken recovered",
+            Round([replace(WEB, has_returned=False), BACK]),
+            Round([CULPRIT, BACK], **CURED),
+        ),
+        row("a rate limit is no finding", "not-judged: not-judged", Round([WEB], damage=rate_limit("429"))),
+        row(
+            "one more refusal shows a bug that a restart had hidden",
+            "broken: broken broken",
+            Round([CULPRIT, replace(BACK, was_restarted=True)], **CURED),
+            Round([CULPRIT, BACK], **{**CURED, "findings": [Finding("worker", "requests fail")]}),
+        ),
+        row(
+            "one more refusal clears a restarted suspect, and keeps the finding",
+            "broken: broken recovered",
+            Round([CULPRIT, replace(BACK, was_restarted=True)], **CURED),
+            Round([WEB, BACK]),
+        ),
+        row(
+            "a finding stands if one more refusal lapses",
+            "broken: broken recovered",
+            Round([CULPRIT, BACK], **CURED),
+            Round([WEB, BACK], lapse="the rules are gone"),
         ),
         row("only the culprit fails", "broken: broken recovered", Round([CULPRIT, BACK], **CURED)),
         row(
@@ -149,7 +196,36 @@ def test_the_verdict(rounds, expected):
     ],
 )
 def test_a_second_refusal_needs_a_caller_to_refuse(seen, expected):
-    assert needs_another_refusal(seen) == expected
+    assert needs_another_outage(seen) == expected
+
+
+@pytest.mark.parametrize(
+    ("seen", "has_health_check", "expected"),
+    [
+        pytest.param({**CURED, **AFTER_STOP}, True, "broken", id="a restart cures it beside a healthy store"),
+        pytest.param({**CURED, **AFTER_STOP}, False, "not-judged", id="the store may have been loading"),
+        pytest.param({**DAMAGE, **AFTER_STOP}, True, "not-judged", id="no restart cures it"),
+        pytest.param({**DAMAGE, "outage": Outage.STOP}, False, "broken", id="a caller stays away or exits"),
+        pytest.param({**DAMAGE, "fails_after_reconnecting": True}, False, "broken", id="after a refusal"),
+    ],
+)
+def test_failures_although_each_caller_has_reconnected(seen, has_health_check, expected):
+    target = replace(DB, part=replace(DB.part, has_health_check=has_health_check))
+    finding = Finding("web", "requests fail", (), ("web | NOSCRIPT",), ("Restarting web cured it.",))
+    seen = Round([WEB], **{**seen, "findings": [finding], "changed_addresses": ["db has moved"]})
+    result = judged(Round([WEB]), seen, target=target)
+    assert result.outcome == expected
+    if expected == "broken":
+        assert result.findings[0].notes == ("Restarting web cured it.", "db has moved.")
+    else:
+        assert (result.findings, result.notes[1:4]) == ((), (*finding.errors, *finding.notes, "db has moved"))
+        assert "db may be empty or still starting" in result.notes[-1]
+
+
+@pytest.mark.parametrize(("damage", "advice"), [("", "`job: true`"), ("seed is down", "praxis-forge detach")])
+def test_the_advice_for_a_possible_job(damage, advice):
+    (note,) = judged(Round([WEB], damage=damage, possible_jobs=["seed"])).notes
+    assert advice in note
 
 
 def test_a_caller_of_another_replica_is_said_to_be_there():

@@ -7,6 +7,7 @@ import pytest
 from forge.fault_run.callers import call_graph
 from forge.fault_run.health import Ailment
 from forge.fault_run.parts import script_of, store_of
+from forge.fault_run.rejections import rate_limit
 from forge.fault_run.repair import Repairer
 from forge.plan.faults.calls import Call, CallActivity, CallSnapshot
 from tests.forge.fault_run.graphs import graph, part
@@ -67,6 +68,26 @@ def test_the_culprit(system, restarts, culprit):
     system = System(**system)
     found = system.repaired(graph(SHOP))
     assert (" ".join(system.restarts), found.culprit, found.is_cured) == (restarts, culprit, True)
+
+
+@pytest.mark.parametrize(
+    ("system", "expected"),
+    [
+        pytest.param({"broken": "app-1"}, False, id="the first restart cures it"),
+        pytest.param({"broken": "app-1", "exited": "worker"}, False, id="only an exited one came before"),
+        pytest.param({"broken": "worker"}, True, id="a running suspect came before"),
+    ],
+)
+def test_an_earlier_restart_may_hide_a_second_bug(system, expected):
+    assert System(**system).repaired(graph(SHOP)).may_hide_a_bug == expected
+
+
+def test_a_rate_limit_ends_the_search_without_a_culprit():
+    system = System()
+    repairer = Repairer(system, system, graph(SHOP), lambda _: None)
+    found = repairer.repair(repairer.diagnose("db", spares_target=True), lambda: rate_limit("status 429"))
+    assert (found.restarted, found.culprit, found.is_cured) == (("app",), "", False)
+    assert "rate limit" in found.restart_note
 
 
 def test_a_service_that_logs_errors_is_tried_before_its_equals():

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from forge.api import FaultSpan, Request
 from forge.api.evidence import Recording
 from forge.errors import UsageError
+from forge.fault_run.rejections import rate_limit
 from forge.fault_run.reset import LabSurvey, ResetMethod
 from forge.fault_run.workloads import loss_when_scaled_down, loss_with_memory
 from forge.render.style import Style
@@ -70,6 +71,23 @@ def test_an_expected_outage_passes_only_if_the_lab_comes_back():
     (expected,) = select([KILL], (), (), ["db"])
     assert judge(expected, recording("xxxxxxxx"), 2, "", str).passes
     assert not judge(expected, recording("xxxxxxxx", "xxxx"), 2, "requests fail", str).passes
+
+
+@pytest.mark.parametrize(
+    ("status", "damage", "expected"),
+    [
+        (429, rate_limit("requests fail"), Outcome.NOT_JUDGED),
+        (429, "", Outcome.NOT_JUDGED),
+        (429, "worker is not running", Outcome.BROKEN),
+        (401, "requests fail", Outcome.BROKEN),
+        (503, "", Outcome.DOWN),
+    ],
+)
+def test_a_rate_limit_is_no_outage(status, damage, expected):
+    recorded = recording("xxxxxxxx")
+    requests = [replace(one, detail=f"status {status}") for one in recorded.requests]
+    row = judge(KILL, replace(recorded, requests=requests), 2, damage, str)
+    assert (row.outcome, "lower --rate" in "".join(row.notes)) == (expected, expected is Outcome.NOT_JUDGED)
 
 
 def test_two_tries_that_disagree_are_not_judged_and_keep_both_counts():

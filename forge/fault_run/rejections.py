@@ -1,0 +1,30 @@
+"""Recognise requests that fail because the server rejects the client, and not because of a fault. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from http import HTTPStatus
+
+from forge.api.observations import Request
+from forge.fault_run.probes import has_status
+
+
+class RateLimit(str):
+    """The problem of a lab whose only failures have the status 429. It is no finding."""
+
+    __slots__ = ()
+
+
+def are_rate_limited(failed: Collection[Request]) -> bool:
+    return bool(failed) and all(has_status(one.detail, HTTPStatus.TOO_MANY_REQUESTS) for one in failed)
+
+
+def rate_limit(symptom: str) -> RateLimit:
+    return RateLimit(f"{symptom}. That is a rate limit: once it has reset, pass a lower --rate")
+
+
+def credentials_note(problem: str, *, is_cured: bool) -> str:
+    """Return a sentence for a finding with the status 401, which a dead session store can cause too."""
+    if is_cured or not has_status(problem, HTTPStatus.UNAUTHORIZED):
+        return ""
+    return "The request's credentials may have expired."
