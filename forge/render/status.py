@@ -86,7 +86,9 @@ def note_lines(status: LabStatus, problems: Sequence[str], now: float, style: St
         if row.key not in {fault.key for fault in status.faults}
         and not (status.is_stopped or status.is_suspended)
     ]
-    restoring_command = "`praxis-forge fault restore --all`" if status.attached_to else "`up`"
+    restoring_command = (
+        "`praxis-forge fault restore --all`" if status.attached_to else "`fault restore --all`"
+    )
     drift += [
         f"{style.paint('!', 'red') if fault in status.overdue else style.paint('~', 'yellow')} {fault.name}: "
         + ", ".join(filter(None, (f"{fault.mode.outcome} by `fault {fault.mode}`", ending(fault, now))))

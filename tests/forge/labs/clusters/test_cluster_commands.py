@@ -242,7 +242,7 @@ def test_a_workload_is_stopped_and_restored_unchanged(settled: Forge, how: str) 
     found = states(settled)
     assert (found["east/Deployment"], found["west/Deployment"]) == ("held down", "ready")
     told = settled("status").stdout
-    assert f"~ east/{SIM}: stopped by `fault {how}`; `up` restores it" in told
+    assert f"~ east/{SIM}: stopped by `fault {how}`; `fault restore --all` restores it" in told
     assert "changed it" not in told
     assert termed.exists() is (how == "stop"), "SIGTERM is for those that are stopped"
     settled("fault", "restore", "east/deployment/sim")
