@@ -191,7 +191,7 @@ def _with_moved_volumes(lab: LocatedLab, state: State) -> State:
     if location.former_home(state, lab.state_dir) is None:
         return state
     for key, record in state.resources.items():
-        if is_named_volume(key) and Path(record.name).is_absolute():
+        if key.traits.is_storage and Path(record.name).is_absolute():
             moved = lab.state_dir / "volumes" / Path(record.name).name
             state = state.with_record(replace(record, name=str(moved)))
     return state

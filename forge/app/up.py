@@ -31,7 +31,7 @@ from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Owner, Plan, Verb
 from forge.state.model import State
-from forge.state.overrides import save_before_tests
+from forge.state.overrides import restore_after_tests, save_before_tests
 from forge.threads import IMPORT_LOCK
 
 _TAKES_PORTS = (Verb.CREATE, Verb.START, Verb.REPLACE)
@@ -44,6 +44,8 @@ def plan(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = DEF
         note("the lab is suspended, so it looks stopped to this plan; `up` resumes it and plans again")
     if state is None and request.is_test:
         state = lab.store.read_or_new(_lock_name(lab))
+    if state is not None:
+        state = volumes_for_tests.marked(lab, state, is_test=request.is_test, is_whole_up=not request.only)
     prepared = _prepare_command(lab, state, note, request)
     policy = _policy(prepared, request, UP)
     missing = _rejection(prepared, note, request, policy)
@@ -174,14 +176,17 @@ def up(
     with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set, if_suspended=is_whole):
         resume_if_suspended(lab, listener.note, cancel, request)
         state = lab.store.read_or_new(name)
-        prepared = _prepare_command(lab, state, listener.note, request, command, pull=cancel)
+        state = volumes_for_tests.marked(lab, state, is_test=request.is_test, is_whole_up=command == UP)
+        if state.test_suffix is None:
+            restore_after_tests(lab.state_dir)
+        prepared = _prepare_command(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
         deletions = _policy(prepared, request, command).admit(prepared.plan)
         if rejection := _rejection(prepared, listener.note, request, deletions):
             raise rejection
         _preflight(lab, prepared, listener.note)
         prepared = with_reserved_subnet(prepared, _plan_again(prepared, request))
-        _before_volumes(prepared, request, command, listener.note)
+        _before_volumes(prepared, request)
         return apply_plan(
             prepared,
             deletions,
@@ -197,19 +202,13 @@ def up(
         )
 
 
-def _before_volumes(
-    prepared: PreparedPlan, request: RunOptions, command: str, note: Callable[[str], None]
-) -> None:
+def _before_volumes(prepared: PreparedPlan, request: RunOptions) -> None:
     """Save and fetch what belongs to kept volumes, now that nothing refuses the plan."""
     if request.takes_over:
         prepared.lab.store.prepare()
         kept_volumes.take_over_secrets(prepared)
-    if prepared.state is None or not prepared.state.test_suffix:
-        return
-    save_before_tests(prepared.lab.state_dir)
-    has_own = any(not volume.keep for volume in prepared.desired_state.spec.spec.volumes)
-    if has_own and command == UP and not request.is_test:
-        note("tests started this lab, on volumes that `down` deletes; the next `up` has your kept data again")
+    if prepared.state is not None and prepared.state.test_suffix:
+        save_before_tests(prepared.lab.state_dir)
 
 
 def resume_if_suspended(
@@ -251,13 +250,9 @@ def _prepare_command(
     state: State | None,
     note: Callable[[str], None],
     request: RunOptions,
-    command: str = "plan",
     pull: Cancel | None = None,
 ) -> PreparedPlan:
     """Plan a command, on volumes of its own if it starts the lab for tests."""
-    if state is not None:
-        is_up = command in (UP, UP_SERVICES)
-        state = volumes_for_tests.marked(lab, state, is_test=request.is_test, is_up=is_up)
     prepared = _prepare(lab, state, note, request, pull)
     return volumes_for_tests.with_usual_names(prepared, _plan_again(prepared, request))
 

@@ -76,8 +76,14 @@ def save_before_tests(state_dir: Path) -> None:
 
 
 def restore_after_tests(state_dir: Path) -> None:
-    with suppress(FileNotFoundError):
-        (state_dir / _BEFORE_TESTS).replace(state_dir / OVERRIDES_FILE)
+    """Put back the `--set` values that `save_before_tests` has saved, if there are any."""
+    copy = state_dir / _BEFORE_TESTS
+    # `down` must work with a damaged file and on a full disk.
+    with suppress(OperationFailed, OSError, ValidationError):
+        inputs = Overrides.model_validate_json(copy.read_bytes()).inputs
+        restored = read_overrides(state_dir).model_copy(update={"inputs": inputs})
+        atomic.write(state_dir / OVERRIDES_FILE, restored.model_dump_json(exclude_defaults=True).encode())
+        copy.unlink()
 
 
 def forget_compose_flags(state_dir: Path) -> bool:

@@ -12,27 +12,46 @@ from dataclasses import replace
 from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import plan_context
 from forge.app.reconcile.prepare import PreparedPlan
-from forge.plan.services.volumes import volume_location
-from forge.plan.values import Key
+from forge.plan.services.volumes import is_named_volume, volume_location
+from forge.plan.values import Key, Phase
 from forge.state import kept_data
 from forge.state.model import State
-from forge.state.tested import belongs_to_tests
+from forge.state.tested import is_used_by_tests, was_started_by_tests
 
 
-def marked(lab: LocatedLab, state: State, *, is_test: bool, is_up: bool) -> State:
+def marked(lab: LocatedLab, state: State, *, is_test: bool, is_whole_up: bool) -> State:
     """Return the state with its `test_suffix` set for this command.
 
-    *is_test* says that a test runs the command, and *is_up* that it is the user's `up`. That `up` makes a lab
-    which tests have left running the user's own, so that `down` keeps its volumes.
+    *is_test* says that a test runs the command. The user's own `up` of a lab that tests have left running
+    makes it an ordinary lab again, on the data that `down` kept.
     """
-    if state.test_suffix is None and (state.generation or state.runtime):
-        return state
-    is_test = is_test or belongs_to_tests(lab.state_dir)
-    if state.test_suffix is None:
-        return replace(state, test_suffix=f"test-{state.owner.environment_id[:8]}") if is_test else state
-    if is_up and not is_test and not state.test_suffix:
-        return replace(state, test_suffix=None)
+    if state.test_suffix is not None:
+        is_users = is_whole_up and not is_test and not is_used_by_tests(lab.state_dir)
+        return _as_ordinary_lab(state) if is_users else state
+    is_new = not (state.generation or state.runtime)
+    if is_new and (is_test or was_started_by_tests(lab.state_dir)):
+        return replace(state, test_suffix=f"test-{state.owner.environment_id[:8]}")
     return state
+
+
+def _as_ordinary_lab(state: State) -> State:
+    """Return the state of a lab of tests, changed so that the plan mounts the volumes with the usual names.
+
+    The tests' own volumes get keys like those of an image's volumes, so that they stay until `down`. Jobs
+    run again on the other data, as they do after `down`.
+    """
+    suffix = state.test_suffix
+    records = {}
+    for key, record in state.resources.items():
+        if suffix and is_named_volume(key) and record.name.endswith(suffix):
+            aside = Key(key.kind, f"{suffix}/{key.name}")
+            records[aside] = replace(record, key=aside)
+        else:
+            records[key] = record
+    if records.keys() != state.resources.keys():
+        jobs = [record for record in records.values() if record.left_as is Phase.COMPLETED]
+        records |= {job.key: replace(job, resume=True) for job in jobs}
+    return replace(state, resources=records, test_suffix=None)
 
 
 def with_usual_names(prepared: PreparedPlan, plan_again: Callable[[State], PreparedPlan]) -> PreparedPlan:

@@ -143,6 +143,10 @@ def create_claim(name):
 
 
 # fmt: off
+BACK_TO_KEPT_DATA = (
+    db(), UP, PUT_ROW, DOWN, run(f"test --keep -- {WIPES}"), *IS_UNCHANGED, run("status"),
+    run("plan --detailed-exitcode"), DOWN, *IS_UNCHANGED, run("down -v"), NO_STATE,
+)
 ON_EMBEDDED = {
     "a dropped Namespace needs the flag, which plan says": (
         NAMESPACE, stack(MANIFEST), UP, stack(setting("b")), run("plan", says="up --delete-data`"),
@@ -196,10 +200,15 @@ ON_EMBEDDED = {
         db(), UP, PUT_ROW, DOWN, file("test_it.py", TEST_FILE), outside(sys.executable, "-m", "pytest", "-q"),
         *IS_UNCHANGED, run("down -v"), NO_STATE,
     ),
+    "so does a sweep": (
+        db(), UP, PUT_ROW, DOWN, stops("fault sweep --command=false --recovery=100ms", "FG0940", code=6), IS_EMPTY, DOWN,
+        *IS_UNCHANGED,
+    ),
     "test uses a volume with keep: true": (db(keep=True), UP, PUT_ROW, DOWN, run(f"test -- {IN_DB} 'cat $DATA/row'")),
     "down removes the volumes of a lab that tests left, unless up has taken it over": (
         db(), run("test --keep -- true"), DOWN, NO_STATE, run("test --keep -- true"), UP, PUT_ROW, DOWN, UP, HAS_ROW,
     ),
+    "up moves a lab that tests left to the kept data": BACK_TO_KEPT_DATA,
     "a job that fails on kept data names down -v": (
         db(job="[ ! -e $DATA/made ] && touch $DATA/made"), UP, DOWN,
         stops("up", "down -v`", code=6), stops("up", "down -v`", code=6), follow("down -v"), UP,
@@ -220,6 +229,7 @@ ON_DOCKER = {
         db(secret=True), UP, PUT_ROW, DOWN, run(f"test -- {WIPES}"), go_to("second"), run(f"test -- {WIPES}"), NO_STATE,
         go_to("first"), run("test --runtime embedded -- true"), *IS_UNCHANGED,
     ),
+    "up moves a lab that tests left to the kept volume": BACK_TO_KEPT_DATA,
     "a clone does not get the wrong password, even after a test": (
         db(secret=True), UP, PUT_ROW, DOWN, delete(".forge"), run("test -- true"), stops("up", "FG0879"),
         go_to("clone"), delete("../first"), stops("up", "FG0879", "volume/data"), follow("down -v"), UP, IS_EMPTY,

@@ -23,7 +23,7 @@ def embedded_lab(folder, spec, files):
     try:
         yield forge
     finally:
-        forge("down")
+        forge("down", "-v")
     assert processes_left(folder) == {}
 
 
