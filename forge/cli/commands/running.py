@@ -6,6 +6,7 @@ import os
 import re
 import shlex
 import sys
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -28,10 +29,11 @@ from forge.cli.options import (
     global_flags,
 )
 from forge.cli.session import read_ahead, session
+from forge.errors import UsageError
 from forge.notes import WarningNote
 
 if TYPE_CHECKING:
-    from forge.cli.console import Console
+    from forge.app.lab import LocatedLab
     from forge.plan.interfaces.host import CommandSettings
 
 app = typer.Typer()
@@ -154,7 +156,7 @@ def run(
     )
     request = RunOptions(timeout_s=timeout, reach=Reach(with_dependencies=not no_deps), builds=not no_build)
     with session(replace(flags, output="text")) as (lab, console):
-        _warn_about_unset(variables, console)
+        _require_exported(variables, lab)
         if flags.lab_name and flags.lab_name != os.environ.get("FORGE_NAME") and lab.store.read() is None:
             console.note(
                 WarningNote(
@@ -198,8 +200,8 @@ def exec_(
     if not command:
         raise typer.BadParameter("give a command after --")
     settings = _settings(variables, user, workdir)
-    with session(flags) as (lab, console):
-        _warn_about_unset(variables, console)
+    with session(flags) as (lab, _):
+        _require_exported(variables, lab)
         code = services.execute(lab, name, command, tty=_has_terminal() and not no_tty, settings=settings)
     raise typer.Exit(code)
 
@@ -212,19 +214,23 @@ def _has_terminal() -> bool:
     return sys.stdin.isatty() and sys.stdout.isatty()
 
 
-def _warn_about_unset(variables: list[str] | None, console: Console) -> None:
-    """Warn about each `-e NAME` whose variable is not set in the caller's environment.
+def _require_exported(variables: list[str] | None, lab: LocatedLab) -> None:
+    """Raise UsageError FG0881 if a `-e NAME` is set only in an env file, from which Compose would take it."""
+    unset = [name for name in variables or () if "=" not in name and name not in os.environ]
+    if not unset:
+        return
+    from dotenv.parser import parse_stream
 
-    Compose would look the name up in .env too, and Forge does not.
-    """
-    for name in variables or ():
-        if "=" not in name and name not in os.environ:
-            console.note(
-                WarningNote(
-                    f"-e {name} passes nothing, because your shell has not exported it; "
-                    "unlike Compose, Forge does not look in .env"
+    for file in lab.overrides().compose.env_files or (".env",):
+        with suppress(OSError), (lab.root / file).open(encoding="utf-8-sig", errors="replace") as text:
+            for name in (binding.key for binding in parse_stream(text) if binding.key in unset):
+                raise UsageError(
+                    "FG0881",
+                    f"-e {name} has no value",
+                    why=f"only {file} sets it, and your shell has not exported it",
+                    hint=f"export it, or write -e {name}=VALUE",
+                    changed=False,
                 )
-            )
 
 
 def _settings(variables: list[str] | None, user: str | None, workdir: str | None) -> CommandSettings:

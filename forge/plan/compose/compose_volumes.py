@@ -47,16 +47,17 @@ def is_shared(held: Collection[str]) -> bool:
 def second_name_rejection(volume: str, held: Collection[str], meant: str) -> UsageError | None:
     """Return the error FG0961 if a lab's volume holds one Compose volume's data and is wanted for another.
 
-    That happens when `name: ${STAGE}_data` resolves to another name than before. Returns None if the name is
-    the same, or if an earlier release has already left the volume shared between names.
+    That happens when `name: ${STAGE}_data` resolves to another name than before. Returns None if the volume
+    has been used under that name, or if an earlier release has recorded no name.
 
     Args:
         held: The Compose names whose data the volume already holds.
         meant: The Compose name under which this command would use it.
     """
-    if is_shared(held) or meant in held:
+    known = set(held) - {UNKNOWN_NAME}
+    if not known or meant in known:
         return None
-    (first,) = held
+    first = min(known)
     return UsageError(
         "FG0961",
         f"volume/{volume} holds the data of Compose's volume {first!r}, and this command means {meant!r}",

@@ -104,7 +104,7 @@ def play(fake, monkeypatch, line):
         ("- up =prod, - down, ci down -v", "'prod_data'"),
         ("- up =prod, ci down -v, ci down -v =prod", None),
         ("- up =prod, invalid down -v", None),
-        (f"{SHARED}, dev down, prod up, - forget, dev down -v", "'ci_data'"),
+        (f"{SHARED}, dev down, dev up, - forget, dev down -v", "'ci_data'"),
         ("dev up, - unlabel, dev down, dev up, - forget, dev down -v", None),
         ("dev up, - forget, ci down -v", "'dev_data'"),
         ("dev up, - forget, dev down -v", None),
@@ -132,6 +132,8 @@ def test_a_volume_goes_once_down_v_has_meant_each_of_its_names(fake, monkeypatch
         ("dev up, - forget", "ci up"),
         ("dev up, ci down -v", "ci up"),
         ("dev up, - unlabel", "ci up"),
+        (f"{UNRECORDED}, dev up", "ci up"),
+        ("dev up, - unlabel, prod share", "ci up"),
         ("dev up, - unlabel, dev down", "ci up"),
     ],
 )
@@ -139,18 +141,17 @@ def test_a_second_name_is_refused(fake, monkeypatch, history, refused):
     play_all(fake, monkeypatch, history)
     with pytest.raises(UsageError, match=r"FG0961.*'dev_data', and this command means 'ci_data'"):
         play(fake, monkeypatch, refused)
-    assert "shared" not in play_all(fake, monkeypatch, "dev up, dev test as it is, dev up")
+    is_shared = "share" in history or UNRECORDED in history
+    assert ("shared" in play_all(fake, monkeypatch, "dev up, dev test as it is, dev up")) == is_shared
 
 
 @pytest.mark.parametrize(
     ("history", "is_warned"),
     [
         (f"{SHARED}, dev up", True),
-        (f"{SHARED}, prod up", True),
         (f"{UNRECORDED}, dev up, dev up", True),
         (f"{UNRECORDED}, shop up", True),
         (f"{UNRECORDED}, shop up, shop up", False),
-        (f"{UNRECORDED}, shop up, ci up, shop up", True),
     ],
 )
 def test_a_released_volume_with_several_names_or_none_stays_shared(fake, monkeypatch, history, is_warned):

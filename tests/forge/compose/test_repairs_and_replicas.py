@@ -88,7 +88,6 @@ def test_commands_say_where_they_differ_from_compose(lab):
     assert "does not restart web" in said
     assert "--timeout limits the start" in said
     assert "unlike Compose" not in lab("restart").stderr
-    assert "-e ABSENT passes nothing" in lab("exec", "-e", "ABSENT", "db", "true").stderr
     listed = lab("ps", "db").stdout
     assert ("db" in listed, "web" in listed) == (True, False)
     assert "FG0408" in lab("ps", "nobody", check=2).stderr

@@ -217,6 +217,9 @@ ON_EMBEDDED = {
         db(secret=True), UP, PUT_ROW, delete(".forge/secrets/pw/value"), stops("up", "FG0879", "secret/pw"),
         follow("--take-over"), HAS_ROW, UP,
     ),
+    "a command does not run without a variable that only .env has": (
+        db(), UP, file(".env", "export URL=db://test\n"), stops("exec -e URL db true", "FG0881"), run("exec -e OTHER db true"),
+    ),
     "a secret that the user writes is their choice": (
         db(secret=True), UP, DOWN, file(".forge/secrets/pw/value", "mine"), UP, in_db("echo $PW", "mine"),
     ),
