@@ -63,7 +63,7 @@ def clusters(lab: LocatedLab, request: RunOptions = DEFAULTS) -> tuple[ClusterSu
 
 
 def _summary(found: RecordedClusters, key: Key, live: Observed | None) -> ClusterSummary:
-    full_name, pool = found.recorded[key].name, found.state.allocation.pools.get(key.name, "")
+    full_name, pool = found.recorded[key].name, ",".join(found.state.allocation.pool_of(key.name))
     try:
         access = found.adapters.clusters.access(key.name)
     except ForgeError:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from forge import catalog
 from forge.errors import ForgeError
 from forge.plan.faults import links
-from forge.plan.faults.records import Fault
+from forge.plan.faults.records import Fault, TargetType
 from forge.plan.fingerprint import has_other_key, keyed
 from forge.plan.images.pushes import pushed_images
 from forge.plan.interfaces import resource_kind
@@ -224,6 +224,7 @@ def _observe_contents(
     If the cluster is not running, the result is built from the lab's records alone.
     """
     with IMPORT_LOCK:
+        from forge.stack.changes.moved_captures import moved_captures
         from forge.stack.changes.step_drift import check_drift, with_current_fingerprint
 
     name = cluster.key.name
@@ -263,7 +264,15 @@ def _observe_contents(
         seen[key] = from_record(live_state, key, record, changed.get(key, ()))
         if key in desired:
             seen[key] = _with_drift(seen[key], desired[key], live_state.lab)
+    if not any(_affects(fault, name) for fault in live_state.faults):
+        for key, moved in moved_captures(name, checked, desired, live_state.lab).items():
+            seen[key] = replace(seen[key], moved_captures=moved)
     return seen
+
+
+def _affects(fault: Fault, cluster: str) -> bool:
+    target = fault.target
+    return target.cluster == cluster or (target.type is TargetType.CLUSTER and target.name == cluster)
 
 
 def _recorded_loads(loads: Iterable[Key], recorded: Mapping[Key, Recorded]) -> dict[Key, Observed]:

@@ -40,11 +40,12 @@ def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> Bala
     balancer = spec.spec.network.load_balancer if spec.spec.network is not None else None
     if pool is None or cluster.driver == "existing" or (balancer is not None and balancer.type == "none"):
         return None
+    more = context.allocation.more_pools.get(cluster.name, ())
     if context.traits.has_load_balancer:
-        return BalancerResource(cluster.name, pool)
+        return BalancerResource(cluster.name, pool, more_pools=more)
     if balancer is None:
         return None
-    return BalancerResource(cluster.name, pool, _manifest(balancer.manifest, context))
+    return BalancerResource(cluster.name, pool, _manifest(balancer.manifest, context), more)
 
 
 def _manifest(given: PinnedManifest | None, context: PlanContext) -> PinnedFile:

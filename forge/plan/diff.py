@@ -30,6 +30,7 @@ from forge.plan.values import (
     Verb,
 )
 
+DIFFERS = "configuration differs"
 _KIND_ORDER = tuple(TRAITS)
 
 
@@ -197,7 +198,7 @@ def change_of(desired: Desired, found: Observed | None, recorded: Recorded | Non
         return Change(Verb.UPDATE, key, "depends on values known only during `up`")
     if found.fingerprint != desired.fingerprint:
         is_reused = key.traits.is_storage and found.fingerprint is None
-        return Change(_fix_verb(desired), key, "reuses its data" if is_reused else "configuration differs")
+        return Change(_fix_verb(desired), key, "reuses its data" if is_reused else DIFFERS)
     if recorded is not None and recorded.phase is RecordPhase.REMOVING:
         return Change(_fix_verb(desired), key, "its removal was interrupted")
     if found.phase is Phase.BROKEN:

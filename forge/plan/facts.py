@@ -27,7 +27,7 @@ class RuntimeFacts:
 
     Attributes:
         captures: Cluster -> key -> value.
-        pools: Cluster -> load-balancer range as `first-last`.
+        pools, more_pools: Cluster -> the first range of its load-balancer pool, and the further ones.
         fingerprints, previous: Certificate name -> hex SHA-256 of its current and of its previous version.
         addresses: Service -> lab network address.
         secrets: Generated secret's name -> hex SHA-256 of its value.
@@ -43,3 +43,4 @@ class RuntimeFacts:
     secrets: Mapping[str, str] = field(default_factory=dict)
     authorities: Mapping[str, str] = field(default_factory=dict)
     cluster: Callable[[str], ClusterAddresses | None] = field(default=lambda _: None, compare=False)
+    more_pools: Mapping[str, tuple[str, ...]] = field(default_factory=dict)

@@ -63,10 +63,12 @@ class Allocation:
     Attributes:
         subnet: CIDR of the lab network, if any.
         addresses: Service -> address.
-        pools: Cluster -> load-balancer range as `first-last`.
+        pools: Cluster -> the first range of its load-balancer pool, as `first-last`.
         blocks: Embedded cluster -> loopback CIDR.
         ports: The host ports that Forge picked for published ports and forwards that set none.
         ranges: `cluster/podSubnet` or `cluster/serviceSubnet` -> CIDR, for flat networks.
+        more_pools: Cluster -> the further ranges of its pool. A cluster that still exists, but for which
+            forge.yaml asks for no pool, has all of its ranges here.
     """
 
     subnet: str | None = None
@@ -75,6 +77,12 @@ class Allocation:
     blocks: Mapping[str, str] = field(default_factory=dict)
     ports: Mapping[str, int] = field(default_factory=dict)
     ranges: Mapping[str, str] = field(default_factory=dict)
+    more_pools: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+
+    def pool_of(self, cluster: str) -> tuple[str, ...]:
+        """Return every range of load-balancer addresses that a cluster holds."""
+        first = (self.pools[cluster],) if cluster in self.pools else ()
+        return (*first, *self.more_pools.get(cluster, ()))
 
 
 class Condition(StrEnum):
@@ -200,6 +208,8 @@ class Observed:
         compose_name: From a named volume's label: the name that Compose would have given it.
         made_by: The id of the lab that created a named volume, which a later lab may have adopted.
         start_limit_s: While the engine reports a container's health as `starting`, how long that may last.
+        has_engine_restarted: True if Docker has started again since a container exited.
+        moved_captures: For a step, the new value of each captured address or port that has changed.
     """
 
     key: Key
@@ -227,6 +237,8 @@ class Observed:
     compose_name: str = field(default="", compare=False)
     made_by: str = field(default="", compare=False)
     start_limit_s: float = field(default=0.0, compare=False)
+    has_engine_restarted: bool = field(default=False, compare=False)
+    moved_captures: Mapping[str, str] = field(default_factory=dict, repr=False)
 
     @property
     def is_active(self) -> bool:

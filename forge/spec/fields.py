@@ -28,6 +28,7 @@ from pydantic_core import PydanticCustomError
 from forge.durations import seconds
 
 DEFAULT_ZONE = "forge.test"
+_MAX_POOL = 1024
 MAX_ITEMS = 256
 """The maximum number of items that a `for-each` step in forge.yaml may loop over."""
 
@@ -237,6 +238,22 @@ def _subnet(value: str) -> str:
     return value
 
 
+def _address_range(value: str) -> str:
+    """Return a range of IPv4 addresses as `first-last`. A CIDR loses its first and last address."""
+    help_ = "for example 172.30.200.1-172.30.200.40, or 172.30.200.0/24"
+    try:
+        if "/" in value:
+            network = ipaddress.IPv4Network(value)
+            first, last = network[1], network[-2]
+        else:
+            first, last = (ipaddress.IPv4Address(end.strip()) for end in value.split("-"))
+    except (ValueError, IndexError):
+        raise field_error("FG0114", f'"{value[:64]}" is not a range of IPv4 addresses', help_) from None
+    if not 0 <= int(last) - int(first) < _MAX_POOL:
+        raise field_error("FG0114", f'"{value}" must have 1 to {_MAX_POOL} addresses', help_)
+    return f"{first}-{last}"
+
+
 def _zone(value: str) -> str:
     if len(value) > 253 or not re.fullmatch(rf"{_DNS_LABEL}(?:\.{_DNS_LABEL})+", value):
         raise field_error("FG0114", f'"{value[:64]}" is not a DNS zone', "for example lab.test")
@@ -314,6 +331,7 @@ AbsolutePath = Annotated[Text, AfterValidator(_absolute), _schema(pattern="^/")]
 Variable = Annotated[Text, AfterValidator(_variable)]
 Address = Annotated[Text, AfterValidator(_address)]
 Subnet = Annotated[Text, AfterValidator(_subnet)]
+AddressRange = Annotated[Text, AfterValidator(_address_range)]
 Zone = Annotated[Text, AfterValidator(_zone)]
 AnyZone = Annotated[Text, AfterValidator(_any_zone)]
 Upstream = Annotated[Text, AfterValidator(_upstream)]

@@ -15,6 +15,7 @@ from pydantic import Field, WithJsonSchema, model_validator
 from forge.spec.certificates import Certificates, GeneratedSecret, Input
 from forge.spec.fields import (
     DEFAULT_ZONE,
+    AddressRange,
     Flag,
     HttpsUrl,
     ImageName,
@@ -142,6 +143,13 @@ class Cluster(SpecModel):
     )
     ports: tuple[PortMapping, ...] = Field(
         default=(), description="Ports of the first control-plane node to publish; for driver kind."
+    )
+    pool: AddressRange | None = Field(
+        default=None,
+        description=(
+            "Load-balancer addresses as FIRST-LAST or a CIDR, in the upper half of network.subnet; "
+            "for driver kind. Defaults to poolSize free ones."
+        ),
     )
     flat_network: Label | None = Field(
         default=None,

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
+from typing import Any
 
 from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
 from forge.spec.model import API_VERSION, Environment
-from forge.spec.parser.nodes import Node, Path, plain
+from forge.spec.parser.nodes import ListNode, Node, Path, at, child, plain, with_spelled_floats
 from forge.spec.schema_errors import SchemaViolation, translate_error
 from forge.spec.source import Source
 
@@ -52,9 +53,19 @@ class ValidationResult:
     source: Source
 
 
+def _data(root: Node) -> object:
+    """Convert the YAML tree to plain values. Numbers in a cluster's properties keep their spelling."""
+    data: Any = plain(root)
+    clusters = at(root, ("spec", "clusters"))
+    for index, cluster in enumerate(clusters.items if isinstance(clusters, ListNode) else ()):
+        if properties := child(cluster, "properties"):
+            data["spec"]["clusters"][index]["properties"] = plain(with_spelled_floats(properties))
+    return data
+
+
 def validate(file: str, text: str, root: Node) -> ValidationResult:
     """Build an Environment from *root*, collecting every schema violation."""
-    data = plain(root)
+    data = _data(root)
     gone: dict[Path, SchemaViolation] = {}
     findings: dict[tuple[Path, str], SchemaViolation] = {}
     for round_ in range(_ROUNDS):

@@ -20,7 +20,15 @@ from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.resources import StepResource
 from forge.spec.fields import MAX_ITEMS
 from forge.stack.step import StepSources, StepType
-from forge.stack.template import Scope, TemplateFailed, render, render_deep, should_run, with_item
+from forge.stack.template import (
+    Scope,
+    TemplateFailed,
+    render,
+    render_deep,
+    render_typed,
+    should_run,
+    with_item,
+)
 
 if TYPE_CHECKING:  # the registry imports the step types, which use this module
     from forge.spec.stacks import ForEachStep, Step
@@ -70,7 +78,8 @@ def render_step(step: StepType, values: Scope) -> StepType:
     for name in type(step).TEMPLATED:
         key = to_camel(name)
         if key in whole:
-            whole[key] = render_deep(whole[key], values)
+            render_field = render_typed if name in step.TYPED else render_deep
+            whole[key] = render_field(whole[key], values)
     try:
         return type(step).model_validate(whole)
     except ValidationError as error:

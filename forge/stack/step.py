@@ -35,6 +35,8 @@ class BaseStep(SpecModel):
     """Fields common to all steps. TEMPLATED lists the attributes that may contain {{ }} templates."""
 
     TEMPLATED: ClassVar[tuple[str, ...]] = ()
+    TYPED: ClassVar[tuple[str, ...]] = ()
+    """The templated attributes in which a property that is a whole value keeps its type."""
 
     retries: Annotated[Integer, Field(ge=0, le=100)] = Field(
         default=0, description="Number of retries after a failure, 0 to 100."
@@ -248,6 +250,13 @@ class StepType(BaseStep):
         A ref without a name stands for all of its kind.
         """
         return []
+
+    def current_address(self, view: ObjectLookup) -> str:
+        """Return the present value of the Service's address or port that the step captures.
+
+        The result is "" if the step captures anything else, or if the value is missing for the moment.
+        """
+        return ""
 
     def may_be_edited(self) -> bool:
         """Whether this step has something that `is_edited` can check: an output, or an `unless` command.

@@ -7,8 +7,8 @@ anything.
 from __future__ import annotations
 
 from base64 import b64encode
-from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping
+from typing import TYPE_CHECKING, TypeVar
 
 from forge.errors import OperationFailed
 from forge.plan.facts import RuntimeFacts
@@ -27,6 +27,7 @@ from forge.spec.expression import evaluate_when as condition
 from forge.spec.fields import DEFAULT_ZONE
 from forge.spec.reuse.template_files import pieces
 from forge.spec.services import Service
+from forge.spec.typed_values import as_typed, for_chart, holds_text, whole_property
 
 if TYPE_CHECKING:  # the model holds the step types, which use this module
     from forge.spec.model import Cluster, Environment
@@ -37,6 +38,7 @@ MAX_FILE_BYTES = 1024 * 1024
 """Size limit of a rendered file. A Kubernetes object is at most 1.5 MiB."""
 
 Scope = Mapping[str, object]
+T = TypeVar("T")
 
 
 class TemplateFailed(OperationFailed):
@@ -55,6 +57,7 @@ def scope(
         "network": {
             "dnsZone": (network and network.dns_zone) or DEFAULT_ZONE,
             "pool": facts.pools.get(cluster.name) if cluster is not None else None,
+            "morePools": facts.more_pools.get(cluster.name, ()) if cluster is not None else (),
         },
         "captures": facts.captures,
         "clusters": _Clusters(environment, facts),
@@ -111,7 +114,9 @@ def with_item(outer: Scope, item: object) -> Scope:
     return {**outer, "item": item}
 
 
-def render(text: str, values: Scope, *, max_bytes: int = MAX_FIELD_BYTES) -> str:
+def render(
+    text: str, values: Scope, *, max_bytes: int = MAX_FIELD_BYTES, to_text: Callable[[object], str] = as_text
+) -> str:
     """Substitute every template in the string. Raises TemplateFailed."""
     if not has_template(text):
         return text
@@ -121,7 +126,7 @@ def render(text: str, values: Scope, *, max_bytes: int = MAX_FIELD_BYTES) -> str
         for piece in parse(text):
             part = piece if isinstance(piece, str) else piece.literal
             if not isinstance(piece, str) and piece.words:
-                part = _value(piece, values)
+                part = _value(piece, values, to_text)
             parts.append(part)
             size += len(part.encode())
             if size > max_bytes:
@@ -133,7 +138,7 @@ def render(text: str, values: Scope, *, max_bytes: int = MAX_FIELD_BYTES) -> str
     return "".join(parts)
 
 
-def _value(expression: Expression, values: Scope) -> str:
+def _value(expression: Expression, values: Scope, convert: Callable[[object], T]) -> T:
     shown = f"{{{{ {expression} }}}}"
     try:
         value = look_up(expression.words, values)
@@ -141,7 +146,7 @@ def _value(expression: Expression, values: Scope) -> str:
             raise TemplateFailed(
                 "FG0131", f"{shown} has no value yet", hint="run `praxis-forge config validate`"
             )
-        return as_text(value)
+        return convert(value)
     except UndefinedPath as absent:
         hint = f"available: {', '.join(absent.known)}" if absent.known else ""
         raise TemplateFailed("FG0131", f"{shown} has no value", why=str(absent), hint=hint) from None
@@ -158,6 +163,23 @@ def render_deep(value: object, values: Scope) -> object:
     if isinstance(value, (list, tuple)):
         return [render_deep(inner, values) for inner in value]
     return value
+
+
+def render_typed(value: object, values: Scope, *, is_text: bool = False) -> object:
+    """Render a chart's values. A property or item that is a whole value keeps its type, unless *is_text*."""
+    if isinstance(value, Mapping):
+        return {
+            key: render_typed(one, values, is_text=is_text or holds_text(key)) for key, one in value.items()
+        }
+    if isinstance(value, (list, tuple)):
+        return [render_typed(one, values, is_text=is_text) for one in value]
+    if not isinstance(value, str):
+        return value
+    if whole := whole_property(value):
+        found = _value(whole, values, lambda found: for_chart(found, is_text=is_text))
+        if found is not None:
+            return found
+    return render(value, values, to_text=as_typed)
 
 
 def render_file(path: str, values: Scope, files: Files) -> bytes:

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network
+from itertools import chain
 from typing import Any
 
 from forge.plan.faults import links
@@ -165,6 +166,7 @@ def to_json(state: State) -> dict[str, Any]:
             "subnet": state.allocation.subnet,
             "addresses": dict(state.allocation.addresses),
             "pools": dict(state.allocation.pools),
+            **({"morePools": _lists(state.allocation.more_pools)} if state.allocation.more_pools else {}),
             "blocks": dict(state.allocation.blocks),
             **({"ports": dict(state.allocation.ports)} if state.allocation.ports else {}),
             **({"ranges": dict(state.allocation.ranges)} if state.allocation.ranges else {}),
@@ -232,10 +234,12 @@ def _allocation(network: Mapping[str, Any]) -> Allocation:
         _texts(network.get("blocks", {})),
         {str(name): int(port) for name, port in network.get("ports", {}).items()},
         _texts(network.get("ranges", {})),
+        {str(name): tuple(map(str, more)) for name, more in network.get("morePools", {}).items()},
     )
     for one in (*filter(None, [found.subnet]), *found.blocks.values(), *found.ranges.values()):
         ip_network(one)
-    ends = (end for pool in found.pools.values() for end in pool.split("-", 1))
+    pools = chain(found.pools.values(), *found.more_pools.values())
+    ends = (end for pool in pools for end in pool.split("-", 1))
     for one in (*found.addresses.values(), *ends):
         ip_address(one)
     return found
@@ -310,6 +314,10 @@ def _edit_json(edit: CommandEdit) -> dict[str, Any]:
 def _edit(value: Mapping[str, Any]) -> CommandEdit:
     paths = tuple(tuple(map(str, path)) for path in value["paths"])
     return CommandEdit(str(value["appliedBy"]), _object(value["object"]), paths, str(value["digest"]))
+
+
+def _lists(value: Mapping[str, tuple[str, ...]]) -> dict[str, list[str]]:
+    return {name: list(items) for name, items in value.items()}
 
 
 def _texts(value: Mapping[Any, Any]) -> dict[str, str]:

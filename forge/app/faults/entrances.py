@@ -165,9 +165,8 @@ def _cluster_entrances(
         if cluster.name == name:
             for port in cluster.ports:
                 yield _listening_at(port.bind_address or ALL_ADDRESSES, port.host)
-    if name in state.allocation.pools:
-        first, last = state.allocation.pools[name].split("-")
-        yield lambda endpoint: _is_between(endpoint[0], first, last)
+    ranges = [pool.split("-") for pool in state.allocation.pool_of(name)]
+    yield lambda endpoint: any(_is_between(endpoint[0], first, last) for first, last in ranges)
     addresses = adapters.clusters.addresses(name)
     if addresses is not None:
         nodes = addresses.node_addresses

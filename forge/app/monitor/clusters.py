@@ -136,7 +136,7 @@ class ClusterReader:
         ]
         addresses = (
             ("API", self._masker.text(access.server)),
-            ("Address pool", state.allocation.pools.get(self._name, "")),
+            ("Address pool", ", ".join(state.allocation.pool_of(self._name))),
             *(pair for service in exposed for pair in _service_addresses(service, inner=False)),
         )
         nodes = unless_refused(lambda: kube.select("nodes", "")) or ()

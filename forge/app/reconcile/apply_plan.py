@@ -225,6 +225,8 @@ def _is_no_op(prepared: PreparedPlan) -> bool:
     state, desired_state = prepared.state, prepared.desired_state
     if not prepared.plan.is_empty or state is None or state.last_operation is None or state.is_stopped:
         return False
+    if prepared.has_moved_captures:
+        return False
     # A state without a key file is from an earlier release and has unkeyed hashes, so it must be written
     # again.
     if not prepared.lab.store.key_path.exists():

@@ -12,12 +12,13 @@ from forge.app.observed import ObservedState
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.restart_steps import restart_steps
 from forge.errors import UsageError
-from forge.plan.diff import diff
-from forge.plan.resources import ClusterResource, Driver
+from forge.plan.diff import DIFFERS, diff
+from forge.plan.resources import ClusterResource, Driver, StepResource
 from forge.plan.restarts.planning import RestartTrigger
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
 from forge.stack.changes.overlaps import StepOverlaps
+from forge.stack.changes.retyped import RETYPED, was_applied_as_text
 from forge.stack.changes.step_drift import steps_of
 from forge.stack.objects.cluster_view import ClusterView
 
@@ -70,6 +71,8 @@ def plan_changes(
     for change in changes:
         if change.key in replaced:
             final.append(Change(Verb.REPLACE, change.key, _REQUESTED))
+        elif change.cause == DIFFERS and _is_retyped(desired[change.key], observed[change.key], live):
+            final.append(replace(change, cause=RETYPED))
         elif change.key in hooked:
             cause = f"{change.cause}; upgrades, because a hook runs the image"
             final.append(replace(change, cause=cause, reruns_hook=True))
@@ -77,6 +80,13 @@ def plan_changes(
             final.append(replace(change, only_restarts=change.key in restarting))
     with_losses = LossFinder(live, desired, observed, clusters.view_of, replaced).mark(final, forced)
     return with_losses, frozenset(forced)
+
+
+def _is_retyped(desired: Desired, found: Observed, live: ObservedState) -> bool:
+    step = desired.resource
+    return isinstance(step, StepResource) and was_applied_as_text(
+        step, found.fingerprint or "", live.lab.files
+    )
 
 
 class _Clusters:

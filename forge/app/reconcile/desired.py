@@ -145,7 +145,9 @@ def plan_context(
     """
     made = spec.spec.clusters or spec.spec.certificates or spec.spec.secrets
     facts = runtime_facts(state, adapters) if made and state is not None else RuntimeFacts()
-    facts = replace(facts, addresses=allocation.addresses, pools=allocation.pools)
+    facts = replace(
+        facts, addresses=allocation.addresses, pools=allocation.pools, more_pools=allocation.more_pools
+    )
     files = adapters.files.within(spec.spec.root) if _reads_files(spec) else None
     key = b"" if state is None else state.key
     platform = os.environ.get(DEFAULT_PLATFORM_VARIABLE) or None
@@ -170,6 +172,7 @@ def runtime_facts(state: State, adapters: resource_kind.LabAdapters) -> RuntimeF
     return RuntimeFacts(
         captures=state.captures,
         pools=state.allocation.pools,
+        more_pools=state.allocation.more_pools,
         fingerprints=fingerprints,
         previous=previous,
         addresses=state.allocation.addresses,
@@ -184,11 +187,18 @@ def _allocation(
 ) -> Allocation:
     wanted = _allocation_request(spec, runtime)
     recorded = state.allocation if state is not None else Allocation()
+    if state is not None:
+        clusters_now = tuple(key.name for key in state.resources if key.traits.is_cluster)
+        wanted = replace(wanted, existing=clusters_now, is_partial=is_partial)
     # A partial run removes no service, so a service that forge.yaml lacks must keep its address.
     if is_partial and state is not None:
         existing = [name for name in recorded.addresses if Key("service", name) in state.resources]
         services = tuple(dict.fromkeys([*wanted.services, *existing]))
-        wanted = replace(wanted, services=services, network=wanted.network or bool(services))
+        wanted = replace(
+            wanted,
+            services=services,
+            network=wanted.network or bool(services or recorded.pools or recorded.more_pools),
+        )
     clusters = spec.spec.clusters
     is_complete = is_allocated(wanted, recorded) and not needs_ranges(clusters, recorded.ranges)
     subnets = {} if is_complete else host.survey(()).subnets
@@ -215,6 +225,7 @@ def _allocation_request(spec: Environment, runtime: str) -> AllocationRequest:
     balancer = network.load_balancer if network is not None else None
     pooled = balancer is None or balancer.type != "none"
     fixed = {service.name: service.address for service in spec.spec.services if service.address}
+    chosen = {cluster.name: cluster.pool for cluster in spec.spec.clusters if cluster.pool}
     return AllocationRequest(
         environment=spec.metadata.name,
         runtime=runtime,
@@ -228,4 +239,5 @@ def _allocation_request(spec: Environment, runtime: str) -> AllocationRequest:
         else 0,
         cluster_ranges=tuple(cidr for cluster in spec.spec.clusters for cidr in all_ranges(cluster)),
         fixed={} if traits_of(runtime).uses_loopback else fixed,
+        chosen_pools={} if traits_of(runtime).uses_loopback else chosen,
     )

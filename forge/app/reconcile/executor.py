@@ -213,7 +213,7 @@ class Executor:
             return
         apply_context = self._with_record(desired.key, self._apply_context(progress, cancel))
         apply_context = replace(apply_context, is_live_update=self._tools.is_live_update(desired))
-        change = _effective_change(action.change, desired, self._observed.get(desired.key))
+        change = replace(action.change, verb=self._effective_verb(action.change.verb, desired))
         with self._turn(desired.key):
             self._journal.mark_creating(desired)
             made = retry_transient(lambda: self._apply(change, desired, apply_context), apply_context)
@@ -222,6 +222,27 @@ class Executor:
         self._journal.mark_created(desired, made)
         if made.leftovers:
             self._with_leftovers.setdefault(desired.key.cluster, {})[desired.key] = made
+
+    def _effective_verb(self, planned: Verb, desired: Desired) -> Verb:
+        """Return what to do with a resource, now that the values which its templates read are known.
+
+        A service cannot be updated in place. If it turns out to be unchanged and only stopped, as after a
+        `stop` of the cluster whose address it reads, it is started with the files that it wrote.
+        """
+        if desired.in_place or planned not in (Verb.UPDATE, Verb.START):
+            return planned
+        found = self._observed.get(desired.key)
+        if found is None:
+            return Verb.CREATE
+        if desired.key.kind != "service":
+            return Verb.REPLACE if planned is Verb.UPDATE else planned
+        is_edited = found.fingerprint != desired.fingerprint
+        if planned is Verb.START:
+            return Verb.REPLACE if is_edited and self._tools.deletions.is_up else planned
+        is_down = found.phase in (Phase.STOPPED, Phase.FAILED)
+        return (
+            Verb.START if is_down and not is_edited and not self._tools.is_outdated(desired) else Verb.REPLACE
+        )
 
     def _with_record(self, key: Key, apply_context: ApplyContext) -> ApplyContext:
         """Return the apply context with the resource's recorded objects, Helm releases and outputs added."""
@@ -302,14 +323,6 @@ def retry_transient(call: Callable[[], T], context: ApplyContext) -> T:
         is_retriable=lambda error: isinstance(error, OperationFailed) and error.is_transient,
         on_retry=lambda reason, _: context.progress(f"{reason}; retrying"),
     )
-
-
-def _effective_change(change: Change, desired: Desired, found: Observed | None) -> Change:
-    """Turn an update into a create or replace if the resource cannot be updated in place."""
-    if change.verb is not Verb.UPDATE or desired.in_place:
-        return change
-    verb = Verb.CREATE if found is None else Verb.REPLACE
-    return replace(change, verb=verb)
 
 
 def interrupt_error(key: Key) -> Interrupted:

@@ -13,12 +13,14 @@ from forge.app.reconcile.desired import (
     RuntimeFactories,
     load_desired_state,
 )
+from forge.app.reconcile.dropped_addresses import reject_dropped_addresses
 from forge.app.reconcile.recalled import state_without_refresh
 from forge.app.reconcile.resume import with_left_alone, with_resumed, without_reruns
 from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
 from forge.app.restarts.tracker import RestartTracker
 from forge.errors import UsageError
 from forge.notes import WarningNote
+from forge.plan.captures import describe_moves, records_with_moves
 from forge.plan.compose.replicas import surplus_replicas
 from forge.plan.faults.links import with_link_causes
 from forge.plan.faults.node_faults import with_nodes_first
@@ -60,6 +62,7 @@ class PreparedPlan:
         repeats: The run-once services, such as migrations, that have succeeded before and run again.
         is_whole_up: True for an `up` of the whole lab, which repeats the finished Compose services. See
             forge/plan/readiness/lifetimes.py.
+        has_moved_captures: True if `state` holds new values of captures, which the run must save.
     """
 
     lab: LocatedLab
@@ -76,6 +79,7 @@ class PreparedPlan:
     repeats: frozenset[Key] = frozenset()
     is_whole_up: bool = False
     repeats_must_succeed: bool = False
+    has_moved_captures: bool = False
 
     @property
     def leaves_faults(self) -> bool:
@@ -130,6 +134,15 @@ def prepare(  # noqa: PLR0913 - independent options
         trust_builds=trust_builds,
         early=early,
     )
+    moved = records_with_moves(found, recorded)
+    if moved:
+        known = state = _with_moved_captures(known, moved, found, note)
+        recorded = known.resources
+        live_state = replace(live_state, recorded=recorded)
+        # The resources that read these captures now have other settings.
+        desired_state, _ = load_desired_state(lab, state, factories, lambda _: None, is_partial=bool(only))
+        desired_state = _requested_state(desired_state, known, only, reach, rebuild=rebuild)
+    reject_dropped_addresses(known.allocation, desired_state, found, adapters)
     observed = _selected_observations(found, desired_state, only)
     named = set(only) - {fault.key for fault in known.faults}
     if named:
@@ -171,7 +184,18 @@ def prepare(  # noqa: PLR0913 - independent options
         repeats=_repeats(changes, desired, found, recorded),
         is_whole_up=is_whole_up,
         repeats_must_succeed=repeats_must_succeed,
+        has_moved_captures=bool(moved),
     )
+
+
+def _with_moved_captures(
+    state: State, records: Collection[Recorded], observed: Mapping[Key, Observed], note: Callable[[str], None]
+) -> State:
+    for record in records:
+        for line in describe_moves(state.resources[record.key], observed[record.key].moved_captures):
+            note(f"{record.key}: {line}")
+        state = state.with_record(record)
+    return state
 
 
 def _repeats(

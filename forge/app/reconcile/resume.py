@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from forge.plan.diff import diff
 from forge.plan.resources import StepResource
-from forge.plan.values import Desired, Key, Need, Observed, Owner, Phase, Recorded, Verb
+from forge.plan.values import UNREACHABLE, Desired, Key, Need, Observed, Owner, Phase, Recorded, Verb
 
 
 def with_resumed(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded]) -> dict[Key, Desired]:
@@ -62,11 +62,13 @@ def without_reruns(
     drift. The steps that wait still wait, and what a node loses when it restarts, such as its routes or a
     sysctl, is set again.
     """
-    resumed = {
-        key: replace(live, phase=Phase.RUNNING)
-        for key, live in observed.items()
-        if key.traits.is_cluster and live.phase is Phase.STOPPED and key in recorded and recorded[key].resume
-    }
+    resumed = {}
+    for key, live in observed.items():
+        if not key.traits.is_cluster or live.phase is not Phase.STOPPED or key not in recorded:
+            continue
+        # If only the API is down, a step may be what brings it back.
+        if recorded[key].resume or not live.detail.startswith(UNREACHABLE):
+            resumed[key] = replace(live, phase=Phase.RUNNING)
     if not resumed:
         return desired
     changes = diff(owner, desired.values(), {**observed, **resumed}, recorded)

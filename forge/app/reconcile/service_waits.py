@@ -30,6 +30,7 @@ _PORT_PATIENCE_S = 15.0
 Some services publish a port that they rarely use.
 """
 _MAKES_ANEW = (Verb.CREATE, Verb.REPLACE)
+_MAY_START = (Verb.START, Verb.UPDATE)
 _UNDECLARED = (Lifetime.UNKNOWN, Lifetime.SERVER_OR_SETUP)
 
 
@@ -111,7 +112,7 @@ class ServiceWaits:
         """Return True if this run starts a new process for a service, rather than resuming a paused one."""
         before = self._prepared.observed.get(key)
         was_down = before is None or not before.is_active
-        return self._planned.get(key) in _MAKES_ANEW or (self._planned.get(key) is Verb.START and was_down)
+        return self._planned.get(key) in _MAKES_ANEW or (self._planned.get(key) in _MAY_START and was_down)
 
     def _builds(self, service: Desired) -> Collection[str]:
         """Return the IDs of the lab's image builds that a service may run. An empty result allows any image.

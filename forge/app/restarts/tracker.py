@@ -282,4 +282,4 @@ def _workload_restarts(
         from forge.app.restarts.workloads import WorkloadRestarts
         from forge.host.clusters.input_digests import InputDigests
 
-    return WorkloadRestarts(InputDigests(state_dir, cluster), live_updates, built)
+    return WorkloadRestarts(cluster, InputDigests(state_dir, cluster), live_updates, built)

@@ -49,7 +49,9 @@ class WorkloadRestarts:
         crashing_pods: By UID, the StatefulSets' pods that were crashing before the run.
     """
 
-    def __init__(self, store: InputDigests, live_updates: LiveUpdates, built: Collection[str] = ()) -> None:
+    def __init__(
+        self, cluster: str, store: InputDigests, live_updates: LiveUpdates, built: Collection[str] = ()
+    ) -> None:
         self._built = set(map(short_reference, built))
         self._unrestarted = UnrestartedObjects(store, lambda name: self._image_ids.get(self._in_engine(name)))
         self._store = store
@@ -66,7 +68,7 @@ class WorkloadRestarts:
         self._unprobed_builds: set[str] = set()
         self.changed_at: dict[str, float] = {}
         self.crashing_pods: dict[str, str] = {}
-        self.unblocker = RolloutUnblocker(self.crashing_pods, time.time)
+        self.unblocker = RolloutUnblocker(cluster, self.crashing_pods, time.time)
         self.made = MadeWorkloads(store)
         self.once_ready = OnceReady(store)
         self._with_new_image: list[ObservedWorkload] = []

@@ -15,7 +15,7 @@ from forge.host.engine import compose_containers, containers, errors
 from forge.host.engine.client import Engine
 from forge.host.engine.errors import EngineError
 from forge.host.engine.host import ContainerHost
-from forge.host.engine.models import ContainerInfo
+from forge.host.engine.models import ContainerInfo, NetworkInfo
 from forge.plan.attached_lab import container_fingerprint
 from forge.plan.attachment import Attachment
 from forge.plan.interfaces.host import NetworkUsage
@@ -67,9 +67,9 @@ class AttachedHost(ContainerHost):
         return None if found is None else self._observe_service(key, found)
 
     def _observe_service(
-        self, key: Key, container: ContainerInfo, network_ids: Collection[str] | None = None
+        self, key: Key, container: ContainerInfo, networks: Collection[NetworkInfo] | None = None
     ) -> Observed:
-        observed = super()._observe_service(key, container, network_ids)
+        observed = super()._observe_service(key, container, networks)
         owner = self._attachment().owner
         return replace(observed, owner=owner, fingerprint=container_fingerprint(container.id))
 

@@ -39,6 +39,10 @@ _CONNECTION_LOST = re.compile(
 _TRANSIENT = re.compile(r"Bad Gateway|Service Unavailable|Gateway Time-?out")
 
 
+UNREACHABLE = "FG0301"
+"""The code of the error for an engine that does not answer."""
+
+
 class EngineError(Exception):
     """A docker or podman command failed. message: its stderr, without warnings and usage hints."""
 
@@ -104,7 +108,7 @@ def unreachable(runtime: str, endpoint: str, why: str) -> ToolMissing:
     else:
         hint = "start Docker (`sudo systemctl start docker`, or Docker Desktop), or use --runtime embedded"
     what = f"cannot reach a container engine at {endpoint}"
-    return ToolMissing("FG0301", what, why=why, hint=hint, changed=False)
+    return ToolMissing(UNREACHABLE, what, why=why, hint=hint, changed=False)
 
 
 def connection_lost(endpoint: str, why: str) -> OperationFailed:

@@ -30,7 +30,7 @@ from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser
 from forge.host.engine.disks import EngineDisks
 from forge.host.engine.listening import listening_ports
-from forge.host.engine.models import ContainerInfo
+from forge.host.engine.models import ContainerInfo, NetworkInfo
 from forge.host.engine.observed import (
     ended_runs,
     infer_podman_status,
@@ -124,7 +124,7 @@ class ContainerHost:
         manifest_digest = cache(engine.manifest_digest)
         for key, container in match_keys("service", listing.result(), owner, wanted).items():
             current = self._with_current_image(container, image_ids.values(), manifest_digest)
-            found[key] = self._observe_service(key, current, {network.id for network in all_networks})
+            found[key] = self._observe_service(key, current, all_networks)
         for volume in volumes.observe(stored.result(), listing.result(), owner, wanted):
             cannot_have_size = volume.size == 0 and self.disks.why_no_size()
             found[volume.key] = replace(volume, size=None) if cannot_have_size else volume
@@ -234,7 +234,7 @@ class ContainerHost:
         return None if found is None else self._observe_service(key, found)
 
     def _observe_service(
-        self, key: Key, container: ContainerInfo, network_ids: Collection[str] | None = None
+        self, key: Key, container: ContainerInfo, networks: Collection[NetworkInfo] | None = None
     ) -> Observed:
         self._inspected[container.id] = (time.monotonic(), container)
         if self._engine.is_podman:
@@ -244,7 +244,7 @@ class ContainerHost:
         lead_s = self._engine.measure_clock() if is_active and not shares_our_clock else 0.0
         exits = self._engine.exits(container.id) if is_active and container.restarts else []
         last_code = exits[-1].code if exits and container.is_up else None
-        observed = observe_service(key, container, network_ids, last_code)
+        observed = observe_service(key, container, networks, last_code)
         observed = replace(
             observed, ended_runs=ended_runs(container, exits), start_limit_s=health.start_limit_s(container)
         )

@@ -12,7 +12,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import chain
 
-from forge.errors import OperationFailed
+from forge.errors import OperationFailed, ToolMissing
 from forge.host import command
 from forge.host.engine import errors
 from forge.host.engine.client import Engine
@@ -139,6 +139,10 @@ class _ContainerLog:
                 if not error.is_transient:
                     raise
                 previous = None
+            except ToolMissing as error:
+                if error.code != errors.UNREACHABLE:
+                    raise
+                previous = None  # the engine is restarting
             self._cancel.wait(0 if self._is_behind else _POLL_S)
 
     def _new_entries(self, cursor: LogCursor) -> Iterator[LogEntry]:

@@ -161,7 +161,7 @@ class ContainerExit:
 class NetworkInfo:
     """The result of `network inspect` for one container network.
 
-    `endpoints`, which maps container ids to names, and `options` are empty on Podman.
+    `endpoints`, which maps container ids to names, `options` and `created_at` are empty on Podman.
     """
 
     id: str
@@ -170,6 +170,7 @@ class NetworkInfo:
     subnets: tuple[str, ...] = ()
     endpoints: Mapping[str, str] = field(default_factory=dict)
     options: Mapping[str, str] = field(default_factory=dict)
+    created_at: float = 0.0
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> NetworkInfo:
@@ -178,9 +179,9 @@ class NetworkInfo:
             return cls(raw["id"], raw["name"], raw.get("labels") or {}, subnets)
         subnets = tuple(c["Subnet"] for c in (raw.get("IPAM") or {}).get("Config") or () if c.get("Subnet"))
         endpoints = {key: e.get("Name") or key[:12] for key, e in (raw.get("Containers") or {}).items()}
-        return cls(
-            raw["Id"], raw["Name"], raw.get("Labels") or {}, subnets, endpoints, raw.get("Options") or {}
-        )
+        labels, options = raw.get("Labels") or {}, raw.get("Options") or {}
+        created_at = datetime.fromisoformat(raw["Created"]).timestamp() if raw.get("Created") else 0.0
+        return cls(raw["Id"], raw["Name"], labels, subnets, endpoints, options, created_at)
 
 
 def normalize_image_id(image_id: str) -> str:

@@ -23,6 +23,9 @@ from forge.plan.values import PAUSED, EndedRun, Key, Observed, Owner, Phase
 
 T = TypeVar("T", ContainerInfo, NetworkInfo)
 
+_DEFAULT_BRIDGE = "bridge"
+"""Docker's default network. Docker creates it again at every start, and attaches containers to it by name."""
+
 _PODMAN_RESTART_S = 10.0
 """How many seconds after its exit a Podman container may still count as restarting.
 
@@ -31,12 +34,15 @@ Podman restarts a container at once, so one that is still down after this long w
 
 
 def observe_service(
-    key: Key, container: ContainerInfo, networks: Collection[str] | None = None, last_exit: int | None = None
+    key: Key,
+    container: ContainerInfo,
+    networks: Collection[NetworkInfo] | None = None,
+    last_exit: int | None = None,
 ) -> Observed:
     """Convert an inspected container to the observed state of a service.
 
     Args:
-        networks: The ids of the existing networks, to notice that the container's own is gone.
+        networks: The engine's networks, which show when it started and whether the container's is gone.
         last_exit: The exit code of the previous run, for a container that has restarted.
     """
     phase, detail = _phase(container, networks)
@@ -57,6 +63,7 @@ def observe_service(
         image_id=container.image_id,
         volumes=container.volumes,
         tmpfs=container.tmpfs,
+        has_engine_restarted=has_exited and (container.finished_at or 0.0) < _engine_start(networks or ()),
     )
 
 
@@ -122,7 +129,7 @@ def match_keys(kind: str, objects: Iterable[T], owner: Owner, names: Mapping[Key
     return {key: item for key, (_, item) in best.items()}
 
 
-def _phase(container: ContainerInfo, networks: Collection[str] | None) -> tuple[Phase, str]:
+def _phase(container: ContainerInfo, networks: Collection[NetworkInfo] | None) -> tuple[Phase, str]:
     match container.status:
         case "running":
             return Phase.RUNNING, ""
@@ -138,7 +145,7 @@ def _phase(container: ContainerInfo, networks: Collection[str] | None) -> tuple[
             return Phase.BROKEN, f"container status is {other}"
 
 
-def _exited_phase(container: ContainerInfo, networks: Collection[str] | None) -> tuple[Phase, str]:
+def _exited_phase(container: ContainerInfo, networks: Collection[NetworkInfo] | None) -> tuple[Phase, str]:
     state = container.state
     detail = "killed, out of memory" if state.oom_killed else state.error or ""
     if networks is not None and _lost_network(container, networks):
@@ -148,8 +155,17 @@ def _exited_phase(container: ContainerInfo, networks: Collection[str] | None) ->
     return (Phase.FAILED if state.exit_code else Phase.COMPLETED), detail
 
 
-def _lost_network(container: ContainerInfo, existing: Collection[str]) -> bool:
+def _lost_network(container: ContainerInfo, existing: Collection[NetworkInfo]) -> bool:
     if not container.networks:
         return container.network_mode not in ("host", "none")
-    # Some Podman versions report a network's name as its id.
-    return any(n.network_id not in (None, "", name, *existing) for name, n in container.networks.items())
+    ids = {network.id for network in existing}
+    for name, attached in container.networks.items():
+        # Some Podman versions report a network's name as its id.
+        if name != _DEFAULT_BRIDGE and attached.network_id not in (None, "", name, *ids):
+            return True
+    return False
+
+
+def _engine_start(networks: Iterable[NetworkInfo]) -> float:
+    """Return the Unix time at which Docker last started, or 0 if its networks do not show that."""
+    return next((network.created_at for network in networks if network.name == _DEFAULT_BRIDGE), 0.0)

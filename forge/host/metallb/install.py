@@ -236,7 +236,7 @@ def objects_of(wanted: BalancerResource, namespace: str = NAMESPACE) -> list[Obj
             "apiVersion": _VERSION,
             "kind": "IPAddressPool",
             "metadata": {"name": POOL, "namespace": namespace},
-            "spec": {"addresses": [wanted.pool]},
+            "spec": {"addresses": [wanted.pool, *wanted.more_pools]},
         },
         {
             "apiVersion": _VERSION,

@@ -1,7 +1,8 @@
 """Allocate a lab's subnet, service addresses, cluster blocks and load-balancer pools.
 
-A service or cluster keeps its addresses while it remains in forge.yaml and the subnet and pool size stay the
-same. A new one takes the first free range. A container engine's subnet is split into quarters:
+While the subnet stays the same, a service keeps its address as long as it is in forge.yaml, and a cluster
+until it is deleted. A new one takes the first free range. A container engine's subnet is split into
+quarters:
 
     first      the gateway and addresses that the engine assigns (cluster nodes)
     second     static service addresses
@@ -21,6 +22,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network, ip_network
 
 from forge.errors import OperationFailed, UsageError
+from forge.plan.network.pools import PoolRequest, assign_pools
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Allocation
 
@@ -58,6 +60,9 @@ class AllocationRequest:
         embedded: The names of the embedded clusters, each of which also gets a block of loopback addresses.
         cluster_ranges: The clusters' pod and Service CIDRs, which a new automatic subnet avoids.
         fixed: The IP addresses that forge.yaml sets for services, by service name.
+        existing: The clusters that exist now, whether or not forge.yaml has them.
+        chosen_pools: The pools that forge.yaml sets, by cluster.
+        is_partial: True if the run covers only a part of the lab.
     """
 
     environment: str
@@ -70,6 +75,9 @@ class AllocationRequest:
     pool_size: int = 0
     cluster_ranges: tuple[IPv4Network, ...] = ()
     fixed: Mapping[str, str] = field(default_factory=dict)
+    existing: tuple[str, ...] = ()
+    chosen_pools: Mapping[str, str] = field(default_factory=dict)
+    is_partial: bool = False
 
 
 def is_allocated(request: AllocationRequest, recorded: Allocation) -> bool:
@@ -85,7 +93,7 @@ def is_allocated(request: AllocationRequest, recorded: Allocation) -> bool:
         fixed
         and set(request.services) <= set(recorded.addresses)
         and set(request.embedded) <= set(recorded.blocks)
-        and all(_size(recorded.pools.get(name)) == request.pool_size for name in pooled)
+        and pooled <= set(recorded.pools)
     )
 
 
@@ -102,7 +110,13 @@ def allocate(request: AllocationRequest, recorded: Allocation, taken: Mapping[st
     kept = recorded if recorded.subnet == str(subnet) else Allocation()
     addresses = _addresses(request, subnet, kept.addresses)
     blocks = _blocks(request, subnet, kept.blocks)
-    return Allocation(str(subnet), addresses, _pools(request, subnet, kept.pools, blocks), blocks)
+    wanted = _pool_request(request, subnet, blocks)
+    holders = dict.fromkeys((*wanted.room, *request.existing))
+    pools = assign_pools(wanted, {name: kept.pool_of(name) for name in holders if kept.pool_of(name)})
+    first = {name: pools[name][0] for name in wanted.room}
+    more = {name: pool[1:] if name in first else pool for name, pool in pools.items()}
+    more = {name: ranges for name, ranges in more.items() if ranges}
+    return Allocation(str(subnet), addresses, first, blocks, more_pools=more)
 
 
 def dynamic_range(subnet: str) -> str:
@@ -200,9 +214,9 @@ def _blocks(request: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, 
 
     The subnet's first /20 is reserved for services.
     """
+    blocks = {name: kept[name] for name in (*request.embedded, *request.existing) if name in kept}
     if not request.embedded:
-        return {}
-    blocks = {name: kept[name] for name in request.embedded if name in kept}
+        return blocks
     free = (str(b) for b in list(subnet.subnets(new_prefix=20))[1:] if str(b) not in set(blocks.values()))
     for name in request.embedded:
         if name not in blocks:
@@ -217,72 +231,17 @@ def _blocks(request: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, 
     return blocks
 
 
-def _pools(
-    request: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str], blocks: Mapping[str, str]
-) -> Mapping[str, str]:
-    """Assign a load-balancer pool to each cluster, keeping recorded pools of the right size."""
-    size = request.pool_size
-    if not size:
-        return {}
-    pools = {
-        name: kept[name]
-        for name in request.clusters
-        if _size(kept.get(name)) == size and (name not in blocks or _is_in(kept[name], blocks[name]))
-    }
-    used = [_range(pool) for pool in pools.values()]
-    for name in request.clusters:
-        if name not in pools:
-            first = _first_free(name, size, subnet, used, blocks)
-            used.append((first, first + size - 1))
-            pools[name] = f"{IPv4Address(first)}-{IPv4Address(first + size - 1)}"
-    return pools
-
-
-def _first_free(
-    name: str,
-    size: int,
-    subnet: IPv4Network,
-    used: list[tuple[int, int]],
-    blocks: Mapping[str, str],
-) -> int:
-    """Return the first address, as an integer, of a free range for a cluster's load-balancer pool.
-
-    An embedded cluster's pool lies in its own block. Others use the upper half of the subnet, excluding the
-    broadcast address. Raises UsageError FG0602 if no range of *size* addresses is free.
-    """
-    if name in blocks:
-        begin = int(IPv4Network(blocks[name])[1024])
-        end = begin + 1023
-    else:
-        half = subnet.num_addresses // 2
-        begin, end = int(subnet[half]), int(subnet[-1]) - 1
-    for first in [begin, *(last + 1 for _, last in sorted(used))]:
-        last = first + size - 1
-        if begin <= first and last <= end and not any(a <= last and first <= b for a, b in used):
-            return first
-    raise _subnet_full(
-        f"no room for the load-balancer addresses of cluster {name!r}",
-        f"{subnet} already holds {len(used)} pools and cannot fit {size} more addresses",
-        "set a larger spec.network.subnet, such as a /20, or a smaller network.loadBalancer.poolSize",
-    )
-
-
-def _range(pool: str) -> tuple[int, int]:
-    first, _, last = pool.partition("-")
-    return int(IPv4Address(first)), int(IPv4Address(last))
-
-
-def _size(pool: str | None) -> int:
-    """Return the number of IP addresses in a range written as `first-last`, or 0 for None."""
-    if pool is None:
-        return 0
-    first, last = _range(pool)
-    return last - first + 1
-
-
-def _is_in(pool: str, block: str) -> bool:
-    network = IPv4Network(block)
-    return all(IPv4Address(a) in network for a in _range(pool))
+def _pool_request(request: AllocationRequest, subnet: IPv4Network, blocks: Mapping[str, str]) -> PoolRequest:
+    """Say where each cluster's pool may lie: in its own block, or else in the subnet's upper half."""
+    room = {}
+    for name in request.clusters if request.pool_size else ():
+        if name in blocks:
+            begin = int(IPv4Network(blocks[name])[1024])
+            room[name] = range(begin, begin + 1024)
+        else:
+            room[name] = range(int(subnet[subnet.num_addresses // 2]), int(subnet.broadcast_address))
+    chosen = {name: pool for name, pool in request.chosen_pools.items() if name in room}
+    return PoolRequest(room, request.pool_size, chosen, may_shrink=not request.is_partial)
 
 
 def _subnet_full(what: str, why: str, hint: str) -> UsageError:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from forge.plan.values import Allocation
@@ -32,7 +33,7 @@ def lab_hosts(spec: Environment, allocation: Allocation) -> tuple[str, ...]:
         hosts += [service.name, f"{spec.metadata.name}-{service.name}", service.hostname]
         hosts += service.aliases or ()
     hosts += [*allocation.addresses.values(), allocation.subnet]
-    for pool in allocation.pools.values():
+    for pool in chain(allocation.pools.values(), *allocation.more_pools.values()):
         first, last = map(IPv4Address, pool.split("-"))
         size = min(int(last) - int(first) + 1, _LISTED_PER_POOL)
         hosts += [str(first + offset) for offset in range(size)]

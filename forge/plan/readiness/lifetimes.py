@@ -37,8 +37,9 @@ IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
 def with_exit_judged(live: Observed, lifetime: Lifetime, record: Recorded | None) -> Observed:
     """Reinterpret a service's exit according to whether it is a server or a job.
 
-    A server that exited with 0 becomes FAILED. A service that may be either gets the detail EXITED. A one-off
-    that had succeeded before, and has now failed, gets the detail REPEAT_FAILED.
+    A server that exited with 0 becomes FAILED. A service that may be either gets the detail EXITED, or is
+    STOPPED if Docker has restarted since. A one-off that had succeeded before, and has now failed, gets
+    the detail REPEAT_FAILED.
     """
     if live.phase is Phase.FAILED and record is not None and record.is_repeat:
         return live if lifetime is Lifetime.SERVER else replace(live, detail=REPEAT_FAILED)
@@ -49,7 +50,10 @@ def with_exit_judged(live: Observed, lifetime: Lifetime, record: Recorded | None
     if lifetime is Lifetime.SERVER or is_unproven_setup:
         return replace(live, phase=Phase.FAILED)
     if lifetime is Lifetime.UNKNOWN and left_as is Phase.RUNNING:
-        return replace(live, detail=EXITED)
+        # Docker stops its containers when it shuts down, and many servers then exit with 0.
+        return (
+            replace(live, phase=Phase.STOPPED) if live.has_engine_restarted else replace(live, detail=EXITED)
+        )
     return live
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from forge.errors import ForgeError
+from forge.plan.captures import describe_moves
 from forge.plan.faults.records import Fault
 from forge.plan.images.build_inputs import changed_inputs_text
 from forge.plan.objects import ObjectRef
@@ -230,11 +231,16 @@ def _drift(
         found.append("missing" if recorded is not None else "not created yet")
     if desired is not None and desired.owned and live is not None:
         is_modified = live.fingerprint is None and live.phase is Phase.BROKEN
-        if (recorded.fingerprint if is_modified and recorded else live.fingerprint) != desired.fingerprint:
+        applied = recorded.fingerprint if is_modified and recorded else live.fingerprint
+        # A template cannot read the address of a stopped cluster, which is no edit.
+        is_unknown = not desired.fingerprint and live.phase is Phase.STOPPED
+        if applied != desired.fingerprint and not is_unknown:
             found.append("configuration differs from forge.yaml")
     is_built = desired is not None and not desired.owned and desired.in_place and live is not None
     if is_built and live and desired and recorded and recorded.fingerprint != desired.fingerprint:
         found.append(changed_inputs_text(live))
+    if live is not None and recorded is not None:
+        found += describe_moves(recorded, live.moved_captures)
     if live is not None and (why := why_down(live, desired, recorded)):
         found.append(why)
     return tuple(found)

@@ -72,13 +72,14 @@ class BalancerResource:
     """A cluster's load balancer.
 
     Attributes:
-        pool: The range of IP addresses that it hands out, as `first-last`.
+        pool, more_pools: The first range of IP addresses that it hands out, as `first-last`, and the others.
         manifest: The manifest that installs MetalLB, or None for an embedded cluster, which needs none.
     """
 
     cluster: str
     pool: str
     manifest: PinnedFile | None = None
+    more_pools: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,9 +6,9 @@ Lines and columns start at 1. An alias shares its anchor's node object.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-from forge.spec.parser.scalars import Scalar
+from forge.spec.parser.scalars import Scalar, SpelledFloat
 
 Path = tuple[str | int, ...]
 
@@ -87,6 +87,17 @@ def plain(node: Node, *, written: bool = False) -> object:
     if isinstance(node, ListNode):
         return [plain(item, written=written) for item in node.items]
     return node.written if written and node.written is not None else node.value
+
+
+def with_spelled_floats(node: Node) -> Node:
+    """Return a copy of a node in which each number with a fraction or an exponent is a `SpelledFloat`."""
+    if isinstance(node, MapNode):
+        return replace(node, entries={key: with_spelled_floats(one) for key, one in node.entries.items()})
+    if isinstance(node, ListNode):
+        return replace(node, items=list(map(with_spelled_floats, node.items)))
+    if isinstance(node.value, float):
+        return replace(node, value=SpelledFloat.of(node.value, node.text))
+    return node
 
 
 def kind_of(node: Node) -> str:

@@ -37,3 +37,15 @@ def resolve(text: str) -> Scalar:
     if len(text) <= 40 and _FLOAT.fullmatch(text) and not text.lstrip("+-").isdigit():
         return float(text)
     return text
+
+
+class SpelledFloat(float):
+    """A number that remembers how it was written, because `1.30` may be a version."""
+
+    text: str
+
+    @classmethod
+    def of(cls, value: float, text: str) -> SpelledFloat:
+        spelled = cls(value)
+        spelled.text = text
+        return spelled

@@ -17,6 +17,7 @@ _RESERVED = 3  # the network's own address, its broadcast, the gateway
 def settings_match_driver(environment: Environment, source: Source) -> Iterator[Problem]:
     """Report cluster settings that its driver cannot use, or that it needs and lacks."""
     provider = environment.spec.runtime.provider
+    network = environment.spec.network
     for index, cluster in enumerate(environment.spec.clusters):
         path: Path = ("spec", "clusters", index)
         if (
@@ -27,6 +28,10 @@ def settings_match_driver(environment: Environment, source: Source) -> Iterator[
             message = f'existing cluster "{cluster.name}" needs a kubeconfig context'
             yield source.problem("FG0125", message, (*path, "driver"), help="add context: <name>")
         yield from _unsupported_keys(cluster, path, source)
+        has_subnet = bool(network and network.subnet) or source.is_damaged(("spec", "network"))
+        if cluster.pool and not has_subnet:
+            help_ = "set network.subnet, with the pool in its upper half"
+            yield source.problem("FG0125", "a chosen pool needs a fixed subnet", (*path, "pool"), help=help_)
         nodes = (cluster.kind_config or {}).get("nodes")
         if nodes and not isinstance(nodes, list | tuple):
             fix = "list them as [{role: control-plane}], or use the cluster's own `nodes: {workers: N}`"
@@ -49,6 +54,7 @@ def _unsupported_keys(cluster: Cluster, path: Path, source: Source) -> Iterator[
             "nodeImage": cluster.node_image,
             "kindConfig": cluster.kind_config,
             "ports": cluster.ports or None,
+            "pool": cluster.pool,
         }
         for key in [key for key, value in kind_only.items() if value is not None]:
             message = f"{key} is only for a KIND cluster, and this one has driver: {cluster.driver}"

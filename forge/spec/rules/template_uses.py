@@ -29,6 +29,7 @@ from forge.spec.reuse.template_files import pieces
 from forge.spec.rules.walk import field_path, templated_fields, texts
 from forge.spec.source import Source
 from forge.spec.stacks import ForEachStep, Step, StepType
+from forge.spec.typed_values import whole_property
 
 MAX_STEPS = 50_000
 """The maximum number of steps whose templates are checked during validation.
@@ -63,6 +64,7 @@ class TemplateUse:
         order: The position of its step in the stack, from 0, with for-each steps expanded.
         file: The template file that it comes from, or None for forge.yaml.
         lines_above: The number of lines above it in that file, if the text is only a part of the file.
+        is_typed: True if the text is one property that keeps its type, and so may be a list or a mapping.
     """
 
     path: Path
@@ -72,6 +74,7 @@ class TemplateUse:
     order: int = 0
     file: str | None = None
     lines_above: int = 0
+    is_typed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -298,7 +301,10 @@ class _StackWalker:
         )
         for at, text in templated_fields(step, path):
             if "{{" in text and (not never or at[len(path)] == "when"):
-                self._use(at, text, scope)
+                is_typed = at[len(path)] in step.TYPED and whole_property(text) is not None
+                self.found.uses.append(
+                    TemplateUse(at, text, scope, self.instance, self.order, is_typed=is_typed)
+                )
         # The step's `when` is false on this cluster, so the variables that its other fields read need not
         # exist there.
         if never:
@@ -325,7 +331,7 @@ class _StackWalker:
         if (key := step.capture_key()) is not None:
             self.found.captures.append(Capture(self.instance, render_static(key, scope), self.order, path))
 
-    def _use(self, path: Path, text: str, scope: Scope, file: str | None = None, above: int = 0) -> None:
+    def _use(self, path: Path, text: str, scope: Scope, file: str, above: int) -> None:
         self.found.uses.append(TemplateUse(path, text, scope, self.instance, self.order, file, above))
 
     def _write(self, target: str, path: Path, scope: Scope, content: tuple[str, ...]) -> None:

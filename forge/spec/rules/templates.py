@@ -135,7 +135,8 @@ def _check_path(
     shown = f"{{{{ {expression} }}}}"
     try:
         value = look_up(expression.words, use.scope)
-        if value is not Unknown.LATER:
+        is_passed_whole = use.is_typed and isinstance(value, (list, dict))
+        if value is not Unknown.LATER and not is_passed_whole:
             as_text(value)
     except UndefinedPath as absent:
         yield _undefined_path(expression, absent, use, environment)

@@ -54,7 +54,7 @@ class ReleaseWatch:
         self._reported = ""
         self._pulls = PullHistory(self._pod_events)
         self._crashing_before = task.context.crashing_pods(task.cluster)
-        self._unblocker = RolloutUnblocker(self._crashing_before, task.context.tools.now)
+        self._unblocker = RolloutUnblocker(task.cluster, self._crashing_before, task.context.tools.now)
         self._objects: dict[str, list[ObjectRef]] = {}  # by the UID of a revision's Secret
         self._last_hook: Unready | None = None
         self._hook_output: dict[ObjectRef, tuple[str, ...]] = {}

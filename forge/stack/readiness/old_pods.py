@@ -1,23 +1,18 @@
 """Explain why a rollout keeps a workload's old pods, and decide which of them Forge may delete. No I/O.
 
 An unready pod may be a working member of a store that only misses a peer, and its `emptyDir` goes with it. So
-Forge deletes only a pod that has never been ready, or one that was already crashing before the run. Even the
-former may be restoring or seeding its data, so it stays while it runs, unless the edit corrects its probe.
-A pod in which one container fails while another runs always stays, because the failing one may be a sidecar.
+Forge never deletes a pod in which a container runs. Of the others, it deletes one that has never been ready,
+or that was already crashing before the run.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 
 from forge.plan.objects import Object
 from forge.plan.readiness.states import MIN_UPTIME_S, Cause, Program, Verdict, judge
 from forge.plan.values import Phase
 from forge.stack.pods.pod_states import pod_states
-
-_NEW_POD_S = 20.0
-"""How long a new pod must run without turning ready before the old pods that run are deleted for it."""
-_PROBE_HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc")
 
 
 def why_pods_stay(workload: Object) -> str:
@@ -43,7 +38,7 @@ class StatefulRollout:
     def __init__(self, stateful_set: Object, pods: Iterable[Object], now: float) -> None:
         self._spec = stateful_set["spec"]
         self._now = now
-        self._is_parallel = self._spec.get("podManagementPolicy") == "Parallel"
+        self.is_parallel = self._spec.get("podManagementPolicy") == "Parallel"
         self.revision = (stateful_set.get("status") or {}).get("updateRevision", "")
         own = sorted((pod for pod in pods if _is_owned(pod, stateful_set)), key=_ordinal)
         self.pods = [pod for pod in own if not pod["metadata"].get("deletionTimestamp")]
@@ -69,7 +64,11 @@ class StatefulRollout:
     def starting_old_pods(self) -> list[Object]:
         """Return the old pods that may only be slow to start. The controller replaces them once ready."""
         begun = [pod for pod in self.old if _was_never_ready(pod) and _has_begun(pod)]
-        return [pod for pod in begun if not _has_failed_container(pod) and not self._has_old_probe(pod)]
+        return [pod for pod in begun if not _has_failed_container(pod)]
+
+    def kept_old_pods(self) -> list[Object]:
+        """Return the unready old pods that hold up the rollout, and that Forge leaves to the user."""
+        return [pod for pod in self.unready_old_pods() if _runs(pod) or pod in self.starting_old_pods()]
 
     def to_delete(self, crashing_before: Mapping[str, str]) -> list[Object]:
         """Return the old pods that Forge may delete now.
@@ -79,11 +78,7 @@ class StatefulRollout:
         """
         never_ready = [pod for pod in self.old if _was_never_ready(pod)]
         if never_ready:
-            # A member with a wrong probe may work. It stays while the edit could still turn out to be bad.
-            may_delete_running = self._has_settled() and all(map(self._stays_up, self._new))
-            broken = [pod for pod in never_ready if pod not in self.starting_old_pods()]
-            broken = [pod for pod in broken if not _runs_in_part(pod)]
-            return [pod for pod in broken if may_delete_running or not _runs(pod)]
+            return [pod for pod in never_ready if pod not in self.kept_old_pods()]
         pod = self._next_in_turn()
         if pod is None or _runs(pod) or not _keeps_exiting(pod):
             return []
@@ -96,9 +91,9 @@ class StatefulRollout:
         if self.has_broken_new_pod():
             return False
         waiting = self.unready_old_pods()
-        if self._is_parallel:
+        if self.is_parallel:
             return bool(waiting)
-        if not waiting or _runs_in_part(waiting[0]):
+        if not waiting or (_runs(waiting[0]) and _has_failed_container(waiting[0])):
             return False
         return _was_never_ready(waiting[0]) or self._was_crashing(waiting[0], crashing_before)
 
@@ -118,13 +113,6 @@ class StatefulRollout:
         is_bare = "type" in strategy and strategy.get("rollingUpdate") is None
         return is_bare and any(_ordinal(other) > _ordinal(pod) for other in self.old)
 
-    def _has_old_probe(self, pod: Object) -> bool:
-        """Whether the template has changed what a probe of a running, unready container checks."""
-        statuses = pod["status"].get("containerStatuses") or ()
-        unready = {one["name"] for one in statuses if _is_running(one) and not one.get("ready")}
-        new = _probe_handlers(self._spec["template"], unready)
-        return any(new.get(probe) != old for probe, old in _probe_handlers(pod, unready).items())
-
     def _was_crashing(self, pod: Object, crashing_before: Mapping[str, str]) -> bool:
         """Whether an old pod was crashing before the run, in a way that its deletion may fix."""
         if _uid(pod) not in crashing_before or self.would_stay_old(pod):
@@ -138,7 +126,7 @@ class StatefulRollout:
 
         With `OrderedReady`, it would not create a deleted pod again while an earlier one is unready.
         """
-        if self._is_parallel:
+        if self.is_parallel:
             return self.old[-1] if self.old else None
         first_ordinal = (self._spec.get("ordinals") or {}).get("start", 0)
         for ordinal, pod in enumerate(self.pods, first_ordinal):
@@ -150,17 +138,11 @@ class StatefulRollout:
 
     def _has_settled(self) -> bool:
         """Whether no pod is terminating, and the controller is not about to create all that are missing."""
-        return not self._is_one_terminating and not (self._is_parallel and self._is_one_missing)
+        return not self._is_one_terminating and not (self.is_parallel and self._is_one_missing)
 
     def _works(self, pod: Object) -> bool:
         # Without a probe, a pod counts as ready between its crashes. So it must also have stayed up.
         return _is_ready(pod) and self._verdict(pod).cause is Cause.NONE
-
-    def _stays_up(self, pod: Object) -> bool:
-        unfinished = [one for one in pod_states(pod) if one.phase is not Phase.COMPLETED]
-        return all(
-            one.phase is Phase.RUNNING and self._now - one.started_at >= _NEW_POD_S for one in unfinished
-        )
 
     def _is_crashing(self, pod: Object) -> bool:
         restarted_at = [one.started_at for one in pod_states(pod) if one.restarts > 0]
@@ -196,10 +178,6 @@ def _runs(pod: Object) -> bool:
     return any(map(_is_running, containers))
 
 
-def _runs_in_part(pod: Object) -> bool:
-    return _runs(pod) and _has_failed_container(pod)
-
-
 def _has_begun(pod: Object) -> bool:
     """Whether a container runs, or an init container has completed and the next has yet to start."""
     inits = pod["status"].get("initContainerStatuses") or ()
@@ -212,16 +190,6 @@ def _is_running(container_status: Object) -> bool:
 
 def _has_failed_container(pod: Object) -> bool:
     return any(one.phase in (Phase.STARTING, Phase.BROKEN) or one.is_blocked for one in pod_states(pod))
-
-
-def _probe_handlers(pod: Object, names: Collection[str]) -> dict[tuple[str, str], list[Object | None]]:
-    """Return the startup and readiness probes of the containers in *names*, without their timing."""
-    handlers = {}
-    for container in pod["spec"]["containers"]:
-        for kind in ("startupProbe", "readinessProbe"):
-            if container["name"] in names and container.get(kind):
-                handlers[container["name"], kind] = list(map(container[kind].get, _PROBE_HANDLERS))
-    return handlers
 
 
 def _is_ready(pod: Object) -> bool:

@@ -33,7 +33,8 @@ class RolloutUnblocker:
         crashing_before: The result of `crashing_pods` before the run changed anything.
     """
 
-    def __init__(self, crashing_before: Mapping[str, str], now: Callable[[], float]) -> None:
+    def __init__(self, cluster: str, crashing_before: Mapping[str, str], now: Callable[[], float]) -> None:
+        self._cluster = cluster
         self._now = now
         self._crashing_before = crashing_before
         self._deleted: set[tuple[str, str, str]] = set()
@@ -67,13 +68,7 @@ class RolloutUnblocker:
             poll_until(read, Deadline(cancel, _CONTROLLER_S))
             if rollout is None:
                 return None
-            for pod in rollout.starting_old_pods():
-                name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
-                if uid not in self._kept:
-                    self._kept.add(uid)
-                    progress(
-                        WarningNote(f"keeping pod {name} of {ref} while it starts; delete it if it is stuck")
-                    )
+            self._name_kept_pods(rollout, ref, progress)
             revision = rollout.revision
             doomed = []
             for pod in rollout.to_delete(self._crashing_before):
@@ -86,6 +81,17 @@ class RolloutUnblocker:
                 self._deleted.update((pod.namespace, pod.name, revision) for pod in doomed)
                 read()
         return rollout
+
+    def _name_kept_pods(self, rollout: StatefulRollout, ref: ObjectRef, progress: Progress) -> None:
+        """Print the command that deletes the running pods which hold up the rollout, once for each pod."""
+        pods = [pod for pod in rollout.kept_old_pods() if pod["metadata"]["uid"] not in self._kept]
+        if not pods:
+            return
+        self._kept.update(pod["metadata"]["uid"] for pod in pods)
+        # With `Parallel`, the controller of Kubernetes 1.37 deletes them itself, so they may not be kept.
+        state = "may wait for" if rollout.is_parallel else "waits for"
+        advice = _how_to_delete(pods, ref, self._cluster)
+        progress(WarningNote(f"the rollout of {ref} {state} unready old pods that run; {advice}"))
 
 
 def crashing_pods(stateful_set: Object, kube: Kube, now: float) -> dict[str, str]:
@@ -109,7 +115,6 @@ def stuck_rollout_hint(objects: Iterable[Object], kube: Kube, cluster: str, now:
 
 def _advice(rollout: StatefulRollout, ref: ObjectRef, cluster: str) -> str:
     old = rollout.unready_old_pods()
-    names = " ".join(pod["metadata"]["name"] for pod in old)
     steps = [f"the rollout of {ref} is stuck, with unready pods of the old template"]
     for pod in rollout.unready_new_pods()[:1]:
         steps.append(f"first check pod {pod['metadata']['name']}, which has the new one and is unready too")
@@ -117,11 +122,15 @@ def _advice(rollout: StatefulRollout, ref: ObjectRef, cluster: str) -> str:
         steps.append(f"if pod {pod['metadata']['name']} is only slow to start, wait and run `up` again")
     if rollout.would_stay_old(old[0]):
         steps.append("set its updateStrategy.rollingUpdate.partition to 0, or deleted pods return unchanged")
-    steps.append(
+    return "; ".join([*steps, _how_to_delete(old, ref, cluster)])
+
+
+def _how_to_delete(pods: Iterable[Object], ref: ObjectRef, cluster: str) -> str:
+    names = " ".join(pod["metadata"]["name"] for pod in pods)
+    return (
         "if the old pods may lose what they hold in memory and in an emptyDir, run "
         f"`praxis-forge cluster kubectl {cluster} -- delete pod {names} --namespace {ref.namespace}`"
     )
-    return "; ".join(steps)
 
 
 def _rollout_of(stateful_set: Object, kube: Kube, now: float) -> StatefulRollout:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Sequence
 from operator import not_
 from typing import TYPE_CHECKING, Literal, final
 
@@ -26,7 +27,12 @@ from forge.stack.task import StepResult, StepTask
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
+    from forge.jsonpath import JsonPath
     from forge.spec.model import Environment
+
+_SERVICE_NAMES = ("service", "services", "svc")
+_ADDRESS_OR_PORT = re.compile(r"\b(loadBalancer|loadBalancerIP|clusterIPs?|externalIPs|ports)\b")
+_INGRESS = re.compile(r"\bloadBalancer\.ingress\b")
 
 
 @final
@@ -55,27 +61,14 @@ class CaptureStep(WaitingStep):
 
     def run(self, task: StepTask) -> StepResult:
         """Capture a JSONPath value from an object. Raises Unhealthy FG0742 on timeout."""
-        with IMPORT_LOCK:
-            from forge.jsonpath import InvalidJsonPath, parse
-
-        try:
-            path = parse(self.jsonpath)
-        except InvalidJsonPath as error:
-            raise OperationFailed(
-                "FG0743",
-                f"{task.name}: invalid jsonpath {self.jsonpath!r}",
-                why=str(error),
-                hint="for example {.status.loadBalancer.ingress[0].ip}",
-                changed=False,
-            ) from None
+        path = self._path(task.name)
         found: list[str] = []
 
         def check() -> tuple[WaitState, str]:
             objects = task.view.find(self.resource, self.namespace)
             if not objects:
                 return WaitState.WAITING, f"{self.resource} does not exist yet"
-            whole: Object = objects[0] if "/" in self.resource else {"kind": "List", "items": list(objects)}
-            text = path.text(whole).strip()
+            text = self._value(path, objects)
             if not text:
                 return WaitState.WAITING, f"{self.resource} has nothing at {self.jsonpath} yet"
             found[:] = [text]
@@ -92,6 +85,36 @@ class CaptureStep(WaitingStep):
             )
         task.context.progress(f"{self.key} = {MASK if self.captures_secret() else found[0]}")
         return StepResult(captures={self.key: found[0]})
+
+    def current_address(self, view: ObjectLookup) -> str:
+        is_service = self.resource.partition("/")[0].lower() in _SERVICE_NAMES
+        if not is_service or not _ADDRESS_OR_PORT.search(self.jsonpath):
+            return ""
+        objects = view.find(self.resource, self.namespace)
+        return self._value(self._path(self.type), objects) if objects else ""
+
+    def _path(self, step_name: str) -> JsonPath:
+        with IMPORT_LOCK:
+            from forge.jsonpath import InvalidJsonPath, parse
+
+        try:
+            return parse(self.jsonpath)
+        except InvalidJsonPath as error:
+            raise OperationFailed(
+                "FG0743",
+                f"{step_name}: invalid jsonpath {self.jsonpath!r}",
+                why=str(error),
+                hint="for example {.status.loadBalancer.ingress[0].ip}",
+                changed=False,
+            ) from None
+
+    def _value(self, path: JsonPath, objects: Sequence[Object]) -> str:
+        """Return the text at the step's JSONPath, or "" if there is none yet."""
+        # Without an address, `http://{...ip}:8080` would still give some text.
+        if _INGRESS.search(self.jsonpath) and all(map(_awaits_address, objects)):
+            return ""
+        whole: Object = objects[0] if "/" in self.resource else {"kind": "List", "items": list(objects)}
+        return path.text(whole).strip()
 
     def capture_key(self) -> str:
         return self.key
@@ -113,3 +136,8 @@ class CaptureStep(WaitingStep):
 
     def problems(self, environment: Environment, source: Source, path: Path) -> Iterable[Problem]:
         return dotted_key(self.key, source, (*path, "key"))
+
+
+def _awaits_address(service: Object) -> bool:
+    is_balanced = (service.get("spec") or {}).get("type") == "LoadBalancer"
+    return is_balanced and not ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress")

@@ -58,6 +58,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
 
     SHOWN = ("chart", "version")
     TEMPLATED = ("chart", "version", "values", "repo", "values_files")
+    TYPED = ("values",)
     RERUNS = True
 
     type: Literal["helm"] = Field(description="Install or upgrade a Helm release.")

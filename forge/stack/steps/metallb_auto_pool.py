@@ -43,7 +43,7 @@ class MetallbAutoPoolStep(ApplyStep):
         yield ObjectRef(metallb.VERSION, "L2Advertisement", metallb.NAMESPACE, f"{self.name}-l2")
 
     def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
-        if (addresses := _addresses(sources.scope)) is None:
+        if not (addresses := _addresses(sources.scope)):
             raise OperationFailed(
                 "FG0752",
                 f"{sources.name}: the cluster has no load-balancer addresses",
@@ -53,7 +53,7 @@ class MetallbAutoPoolStep(ApplyStep):
             )
         pool, advertisement = self.objects(sources)
         return (
-            document(pool, sources, spec={"addresses": [addresses]}),
+            document(pool, sources, spec={"addresses": addresses}),
             document(advertisement, sources, spec={"ipAddressPools": [self.name]}),
         )
 
@@ -69,14 +69,15 @@ class _Pool(StepInput):
     IS_PATH = False
 
     def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
-        yield self.name, str(_addresses(scope))
+        yield self.name, ",".join(_addresses(scope)) or "None"
 
 
-def _addresses(scope: Scope) -> str | None:
-    """The cluster's load-balancer addresses as `first-last`; None where it has none."""
+def _addresses(scope: Scope) -> list[str]:
+    """Return the ranges of the cluster's load-balancer pool, each as `first-last`."""
     network = scope.get("network")
-    found = network.get("pool") if isinstance(network, Mapping) else None
-    return None if found is None else str(found)
+    if not isinstance(network, Mapping) or network.get("pool") is None:
+        return []
+    return [network["pool"], *network["morePools"]]
 
 
 def _apply_when_crds_exist(task: StepTask, documents: Sequence[ManifestDocument]) -> StepResult:

@@ -80,7 +80,7 @@ class WaitStep(WaitingStep):
             ) from None
         seen = ConditionCheck(task.kube, condition)
         now = task.context.tools.now
-        unblocker = RolloutUnblocker(task.context.crashing_pods(task.cluster), now)
+        unblocker = RolloutUnblocker(task.cluster, task.context.crashing_pods(task.cluster), now)
         lookup: ObjectLookup = task.view
         if condition.type != "deleted":
             lookup = LookupWithDeletedJobs(task.view, task.cluster, task.context.records())

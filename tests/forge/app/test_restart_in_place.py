@@ -74,7 +74,7 @@ def run(kube, tmp_path):
     def run(image_id):
         ref = ObjectRef("apps/v1", kube.kind, "default", "web", "web")
         record = Recorded(Key("step", "a/app/01-manifest"), RecordPhase.CREATED, objects=(ref,))
-        restarts = WorkloadRestarts(InputDigests(tmp_path, "a"), LIVE_UPDATES)
+        restarts = WorkloadRestarts("a", InputDigests(tmp_path, "a"), LIVE_UPDATES)
         restarts.set_image("app:dev", image_id)
         restarts.restart_changed(kube, [record], lambda _: None, Event())
 

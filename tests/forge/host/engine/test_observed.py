@@ -30,7 +30,9 @@ def container(state: dict[str, Any], **fields: Any) -> ContainerInfo:
 
 
 def test_a_running_container_is_fully_parsed() -> None:
-    seen = observe_service(WEB, container({"Pid": 4711}, RestartCount=2), {"n1"}, last_exit=3)
+    seen = observe_service(
+        WEB, container({"Pid": 4711}, RestartCount=2), [NetworkInfo("n1", "lab-net")], last_exit=3
+    )
     assert seen == Observed(
         key=WEB,
         owner=OWNER,
@@ -92,13 +94,24 @@ MARKED = {"HostConfig": {"RestartPolicy": {"Name": "no"}}}
 def test_every_state_has_its_phase(
     state: dict[str, Any], fields: dict[str, Any], phase: Phase, exit_code: int | None, detail: str
 ) -> None:
-    seen = observe_service(WEB, container(state, **fields), {"n1"})
+    seen = observe_service(WEB, container(state, **fields), [NetworkInfo("n1", "lab-net")])
     assert (seen.phase, seen.exit_code, seen.detail) == (phase, exit_code, detail)
 
 
 def test_an_ended_container_whose_network_is_gone_is_broken() -> None:
-    seen = observe_service(WEB, container({"Status": "exited"}), {"n2"})
+    seen = observe_service(WEB, container({"Status": "exited"}), [NetworkInfo("n2", "lab-net")])
     assert (seen.phase, seen.detail) == (Phase.BROKEN, "its network is gone")
+
+
+@pytest.mark.parametrize(("created", "has_restarted"), [("2020", False), ("2030", True)])
+def test_dockers_default_bridge_is_new_after_a_restart_and_not_lost(created, has_restarted):
+    bridge = NetworkInfo.parse(
+        {"Id": "new", "Name": "bridge", "Created": f"{created}-01-01T00:00:00.123456789Z"}
+    )
+    attached = {"Networks": {"bridge": {"NetworkID": "old"}}}
+    ended = container({"Status": "exited", "FinishedAt": STARTED}, NetworkSettings=attached)
+    seen = observe_service(WEB, ended, [bridge])
+    assert (seen.phase, seen.has_engine_restarted) == (Phase.COMPLETED, has_restarted)
 
 
 def test_a_stopped_container_keeps_its_fixed_address() -> None:

@@ -86,8 +86,9 @@ def test_an_engine_that_does_not_come_back_is_missing(
 
 
 def test_log_following_survives_an_engine_restart(
-    lab: Lab, home: EngineHome, make_service: MakeService, program: Programs
+    lab: Lab, home: EngineHome, make_service: MakeService, program: Programs, monkeypatch
 ) -> None:
+    monkeypatch.setattr("forge.host.engine.client._RESTART_S", 0.0)  # the outage outlasts a call's patience
     web = make_service("web", program.say("one", "two"), restart=RestartPolicy.ALWAYS)
     seen = lab.create(web)
     lab.says(seen, "ready")

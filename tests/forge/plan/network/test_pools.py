@@ -1,90 +1,88 @@
-"""Load-balancer pools and cluster blocks are stable and disjoint."""
+"""Load-balancer pools keep their addresses, and no two clusters hold one."""
 
-from __future__ import annotations
-
-from ipaddress import IPv4Address, IPv4Network
+from dataclasses import replace
+from itertools import combinations
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.errors import UsageError
-from forge.plan.network.allocate import AllocationRequest, allocate, block_layout, dynamic_range, is_allocated
+from forge.plan.network.allocate import AllocationRequest, allocate
+from forge.plan.network.pools import addresses_of
 from forge.plan.values import Allocation
 
-
-def wanted(
-    *clusters: str, runtime: str = "docker", size: int = 20, subnet: str | None = None
-) -> AllocationRequest:
-    embedded = clusters if runtime == "embedded" else ()
-    return AllocationRequest("lab", runtime, True, ("web",), subnet, clusters, embedded, size)
+REQUEST = AllocationRequest("lab", "docker", network=True, subnet="10.0.0.0/24")
 
 
-def addresses(pool: str) -> set[IPv4Address]:
-    first, last = map(IPv4Address, pool.split("-"))
-    return {IPv4Address(n) for n in range(int(first), int(last) + 1)}
+def after(before, size, clusters="a b", existing="a b", **more):
+    names = {"clusters": tuple(clusters.split()), "existing": tuple(existing.split())}
+    return allocate(replace(REQUEST, pool_size=size, **names, **more), before, {})
 
 
-@pytest.mark.parametrize("runtime", ["docker", "embedded"])
-def test_pools_survive_insertions(runtime: str) -> None:
-    first = allocate(wanted("b", "d", runtime=runtime), Allocation(), {})
-    then = allocate(wanted("a", "b", "c", "d", runtime=runtime), first, {})
-    assert {name: then.pools[name] for name in ("b", "d")} == first.pools
-    assert {name: then.blocks[name] for name in first.blocks} == first.blocks
-    assert is_allocated(wanted("a", "b", "c", "d", runtime=runtime), then)
+def short(allocation, names="abc"):
+    pools = {name: " ".join(allocation.pool_of(name)).replace("10.0.0.", "") for name in names}
+    return {name: pool for name, pool in pools.items() if pool}
 
 
-def test_a_freed_pool_is_reused() -> None:
-    first = allocate(wanted("a", "b"), Allocation(), {})
-    then = allocate(wanted("b", "c"), first, {})
-    assert then.pools["c"] == first.pools["a"]
+UP = after(Allocation(), 10)
+A, B = "128-137", "138-147"
 
 
-def test_another_size_gives_another_pool() -> None:
-    first = allocate(wanted("a", size=20), Allocation(), {})
-    assert not is_allocated(wanted("a", size=30), first)
-    assert len(addresses(allocate(wanted("a", size=30), first, {}).pools["a"])) == 30
+@pytest.mark.parametrize(
+    ("edit", "pools"),
+    [
+        pytest.param({"size": 10}, {"a": A, "b": B}, id="no edit"),
+        pytest.param({"size": 20}, {"a": f"{A} 148-157", "b": f"{B} 158-167"}, id="larger"),
+        pytest.param({"size": 4}, {"a": "128-131", "b": "138-141"}, id="smaller"),
+        pytest.param({"size": 4, "is_partial": True}, {"a": A, "b": B}, id="smaller, in a partial run"),
+        pytest.param({"size": 0}, {"a": A, "b": B}, id="Services outlive their load balancer"),
+        pytest.param({"size": 10, "clusters": "c b"}, {"a": A, "b": B, "c": "148-157"}, id="a left the file"),
+        pytest.param({"size": 10, "clusters": "c b", "existing": "b"}, {"b": B, "c": A}, id="a was deleted"),
+        pytest.param(
+            {"size": 4, "clusters": "a b c"}, {"a": "128-131", "b": "138-141", "c": "148-151"},
+            id="what a pool gives up is not free in the same run",
+        ),
+        pytest.param(
+            {"size": 10, "clusters": "c a b", "chosen_pools": {"a": "10.0.0.148-10.0.0.150"}},
+            {"a": "148-150", "b": B, "c": "151-160"},
+            id="a chosen range",
+        ),
+    ],
+)  # fmt: skip
+def test_an_edit(edit, pools):
+    assert short(after(UP, **edit)) == pools
 
 
-@pytest.mark.slow
-@given(
-    names=st.lists(st.sampled_from("abcdefgh"), unique=True, min_size=1),
-    size=st.integers(1, 60),
-    runtime=st.sampled_from(["docker", "embedded"]),
+@pytest.mark.parametrize(
+    ("edit", "why"),
+    [
+        ({"size": 64}, "it needs 54 more, and the pools leave 53 free"),
+        ({"size": 10, "chosen_pools": {"a": "10.0.0.130-10.0.0.140"}}, "overlaps the pool of cluster 'b'"),
+        ({"size": 10, "chosen_pools": {"a": "10.0.0.100-10.0.0.110"}}, "must lie in 10.0.0.128-10.0.0.254"),
+    ],
 )
-def test_no_address_is_allocated_twice(names: list[str], size: int, runtime: str) -> None:
-    given_ = allocate(wanted(*names, runtime=runtime, size=size), Allocation(), {})
-    subnet = IPv4Network(str(given_.subnet))
-    pools = [addresses(pool) for pool in given_.pools.values()]
-    assert len(set().union(*pools)) == size * len(names)
-    assert all(a in subnet and a != subnet.broadcast_address for pool in pools for a in pool)
-    assert not set(map(IPv4Address, given_.addresses.values())) & set().union(*pools)
-    if runtime == "docker":
-        nodes = IPv4Network(dynamic_range(str(subnet)))
-        assert not any(a in nodes for pool in pools for a in pool)
-
-
-@pytest.mark.slow
-@given(st.lists(st.sampled_from("abcdefgh"), unique=True, min_size=1))
-def test_an_embedded_cluster_allocates_everything_from_its_own_block(names: list[str]) -> None:
-    given_ = allocate(wanted(*names, runtime="embedded"), Allocation(), {})
-    blocks = [IPv4Network(b) for b in given_.blocks.values()]
-    assert not any(a.overlaps(b) for a in blocks for b in blocks if a != b)
-    for name in names:
-        block, has = IPv4Network(given_.blocks[name]), block_layout(given_.blocks[name])
-        parts = [IPv4Network(has.services), IPv4Network(has.pods), IPv4Network(f"{has.api}/32")]
-        assert all(part.subnet_of(block) for part in parts)
-        assert not any(a.overlaps(b) for a in parts for b in parts if a is not b)
-        assert not any(a in part for a in addresses(given_.pools[name]) for part in parts)
-
-
-def test_a_too_small_subnet_is_reported() -> None:
+def test_a_pool_without_room_is_refused(edit, why):
     with pytest.raises(UsageError) as raised:
-        allocate(wanted("a", "b", "c", subnet="10.9.0.0/26"), Allocation(), {})
-    assert raised.value.code == "FG0602"
-    assert "cluster 'b'" in raised.value.what
+        after(UP, **edit)
+    assert why in raised.value.why
 
 
-def test_sixteen_embedded_clusters_are_one_too_many() -> None:
-    with pytest.raises(UsageError, match="no address block left"):
-        allocate(wanted(*(f"c{n}" for n in range(16)), runtime="embedded", size=0), Allocation(), {})
+def test_only_a_cluster_with_a_load_balancer_has_a_first_range():
+    without = after(UP, 0)
+    assert without.pools == {}
+    assert after(without, 10) == UP
+
+
+@given(st.lists(st.tuples(st.integers(1, 15), st.sets(st.sampled_from("abcd")), st.booleans()), max_size=8))
+def test_no_edits_move_an_address_or_share_one(edits):
+    now, existing = Allocation(), set()
+    for size, names, is_deleted in edits:
+        before, now = now, after(now, size, " ".join(sorted(names)), " ".join(sorted(existing)))
+        for name in existing:
+            old, new = addresses_of(before.pool_of(name)), addresses_of(now.pool_of(name))
+            assert new[: len(old)] == old[: len(new)]
+            assert len(new) == (size if name in names else len(old))
+        for one, other in combinations(existing | names, 2):
+            assert not set(addresses_of(now.pool_of(one))) & set(addresses_of(now.pool_of(other)))
+        existing = names if is_deleted else existing | names

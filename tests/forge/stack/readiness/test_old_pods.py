@@ -101,14 +101,14 @@ def deleted(members, spec=ORDERED, before=None):
     ("members", "ordered", "parallel"),
     [
         ("old:never-crashing old:never-pulled old:never-scheduled", [0, 1, 2], [0, 1, 2]),
-        ("old:never-probed-right - -", [0], []),
+        ("old:never-probed-right - -", [], []),
         ("old:restored-never-pulled - -", [0], [0]),
         # The container that fails may be the sidecar of one that works.
         ("old:failing-to-restore old:never-whole new:ready", [0], [0]),
         ("old:never-pulled-whole new:ready new:ready", [], []),
         ("old:one-of-two-exiting new:ready new:ready", [], []),
         ("old:both-exiting new:ready new:ready", [0], [0]),
-        # A member that runs may be seeding or restoring its data. A probe's new timing does not say otherwise.
+        # A member that runs may be seeding or restoring its data.
         ("old:never-running - -", [], []),
         ("old:never-running old:never-restarting new:ready", [], []),
         ("old:restoring old:restored new:ready", [], []),
@@ -116,11 +116,11 @@ def deleted(members, spec=ORDERED, before=None):
         ("new:unready new:unready old:never-crashing", [2], [2]),
         ("old:exiting old:exiting old:never-crashing", [2], [2]),
         ("old:never-crashing:foreign new:never-crashing -", [], []),
-        # Members with a wrong probe may work, so they wait until the new template has stayed up.
+        # Members with a wrong probe may work, so they stay.
         ("old:never-probed-right old:never-probed-right old:ready:terminating", [], []),
         ("old:never-probed-right old:never-probed-right new:never-crashing", [], []),
         ("old:never-probed-right old:never-probed-right new:never-starting", [], []),
-        ("old:never-probed-right old:never-probed-right new:never-running", [0, 1], [0, 1]),
+        ("old:never-probed-right old:never-probed-right new:never-running", [], []),
         # Members that have been ready go one at a time, in the order in which the controller needs them.
         ("old:exiting old:exiting old:exiting", [0], [2]),
         ("old:exiting-since-its-first-second old:exiting-since-its-first-second -", [0], []),
@@ -192,3 +192,16 @@ def test_old_pods_are_not_blamed_while_a_new_one_is_broken(new_pod, is_broken):
 def test_no_repair_is_awaited_for_a_pod_that_stays(old_pod, is_awaited):
     members = f"old:{old_pod} - -"
     assert rollout(members).awaits_repair(rollout(members, revision="old").crashing()) == is_awaited
+
+
+@pytest.mark.parametrize("spec", [ORDERED, PARALLEL])
+@pytest.mark.parametrize("name", STATES)
+def test_a_pod_in_which_a_container_runs_is_kept_and_named(name, spec):
+    status = STATES[name]["status"]
+    containers = [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
+    if any("running" in one["state"] for one in containers):
+        members = f"old:{name} new:ready new:ready"
+        assert deleted(members, spec) == []
+        assert rollout(members, spec).kept_old_pods() == rollout(members, spec).unready_old_pods()
+    elif name != "restored":
+        assert rollout(f"old:{name} new:ready new:ready", spec).kept_old_pods() == []

@@ -1,0 +1,32 @@
+"""Read the addresses of a cluster's LoadBalancer Services from their objects. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from forge.plan.objects import Object
+
+
+@dataclass(frozen=True, slots=True)
+class BalancedService:
+    """A Service of type LoadBalancer. `addresses` is empty while it waits for one."""
+
+    cluster: str
+    namespace: str
+    name: str
+    addresses: tuple[str, ...]
+    ports: tuple[int, ...]
+
+
+def balanced_services(cluster: str, services: Iterable[Object]) -> list[BalancedService]:
+    found = []
+    for service in services:
+        if service["spec"].get("type") != "LoadBalancer":
+            continue
+        ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
+        addresses = tuple(filter(None, (one.get("ip") or one.get("hostname") for one in ingress)))
+        ports = tuple(one["port"] for one in service["spec"].get("ports") or ())
+        metadata = service["metadata"]
+        found.append(BalancedService(cluster, metadata["namespace"], metadata["name"], addresses, ports))
+    return found

@@ -1,0 +1,114 @@
+"""Load-balancer addresses and their captures, as Services and pools change on embedded clusters."""
+
+import pytest
+
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.runtime_labs import runtime_environ, write_lab
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("kubectl")]
+
+IP = "{.status.loadBalancer.ingress[0].ip}"
+MAKE = ["kubectl", "create", "service", "loadbalancer", "gw", "--tcp=8080"]
+STACKS = {
+    "gateway": {
+        "steps": [
+            {"type": "exec", "command": MAKE, "unless": ["test", "-e", "rows"]},
+            {"type": "capture", "resource": "service/gw", "jsonpath": f"http://{IP}:8080", "key": "url"},
+            {"type": "capture", "resource": "service/gw", "jsonpath": "{.metadata.uid}", "key": "uid"},
+            {"type": "exec", "command": ["sh", "-c", "echo row >>rows"]},
+        ]
+    },
+    "peer": {"steps": [{"type": "configmap", "name": "peer", "data": {"url": "{{ captures.east.url }}"}}]},
+}
+
+
+def write(folder, pool_size=2):
+    clusters = [{"name": "east", "stacks": ["gateway"]}, {"name": "west", "stacks": ["peer"]}]
+    write_lab(folder, network={"loadBalancer": {"poolSize": pool_size}}, clusters=clusters, stacks=STACKS)
+
+
+@pytest.fixture
+def forge(request, tmp_path):
+    write(tmp_path)
+    forge = ForkedForge(tmp_path, runtime_environ(request, "embedded", tmp_path, None), timeout_s=200)
+    try:
+        forge("up")
+        yield forge
+    finally:
+        forge("down")
+
+
+def kubectl(forge, cluster, *args):
+    return forge("cluster", "kubectl", cluster, "--", *args).stdout
+
+
+def expose(forge, name):
+    kubectl(forge, "east", "create", "service", "loadbalancer", name, "--tcp=8080")
+    kubectl(forge, "east", "wait", f"service/{name}", f"--for=jsonpath={IP}")
+    return kubectl(forge, "east", "get", f"service/{name}", f"-ojsonpath={IP}")
+
+
+def problems(forge):
+    found = forge.data("status", check=None)
+    return [line for row in found["resources"] for line in row["drift"]]
+
+
+def test_the_readers_of_a_capture_follow_a_service_that_was_made_again(forge):
+    old = kubectl(forge, "east", "get", "service/gw", f"-ojsonpath={IP}")
+    kubectl(forge, "east", "delete", "service", "gw")
+    assert problems(forge) == []
+
+    expose(forge, "other")
+    expose(forge, "spare")
+    kubectl(forge, "east", *MAKE[1:])  # the pool is used up, so it waits for an address
+    assert problems(forge) == []
+
+    kubectl(forge, "east", "delete", "service", "spare")
+    kubectl(forge, "east", "wait", "service/gw", f"--for=jsonpath={IP}")
+    new = kubectl(forge, "east", "get", "service/gw", f"-ojsonpath={IP}")
+    assert problems(forge) == [f"the capture url has changed: http://{old}:8080 -> http://{new}:8080"]
+    assert [change["name"] for change in forge.data("plan")["changes"]] == ["west/peer/01-configmap"]
+
+    forge("up")
+    assert kubectl(forge, "west", "get", "cm/peer", "-ojsonpath={.data.url}") == f"http://{new}:8080"
+    assert (forge.folder / "rows").read_text() == "row\n"
+    assert problems(forge) == []
+
+
+def test_a_pool_grows_and_gives_up_only_unused_addresses(forge):
+    expose(forge, "second")
+    write(forge.folder, pool_size=4)
+    forge("up")
+    third = expose(forge, "third")
+
+    write(forge.folder, pool_size=2)
+    for command in ("plan", "up"):
+        assert f"Service default/third has {third}" in forge(command, check=2).stderr
+
+    kubectl(forge, "east", "delete", "service", "third")
+    forge("up")
+    assert problems(forge) == []
+    assert (forge.folder / "rows").read_text() == "row\n"
+
+
+def test_a_reader_of_a_stopped_cluster_starts_with_its_files(request, tmp_path):
+    reader = {
+        "name": "reader",
+        "image": "shell",
+        "env": {"API": "{{ clusters.east.apiServer }} {{ captures.east.url }}"},
+        "args": ["sh", "-c", "echo run >>runs; wc -l <runs; exec sleep 900"],
+    }
+    clusters = [{"name": "east", "stacks": ["gateway"]}]
+    images = [{"name": "shell", "process": []}]
+    write_lab(
+        tmp_path, clusters=clusters, stacks={"gateway": STACKS["gateway"]}, images=images, services=[reader]
+    )
+    forge = ForkedForge(tmp_path, runtime_environ(request, "embedded", tmp_path, None), timeout_s=200)
+    try:
+        forge("up")
+        forge("stop")
+        assert problems(forge) == []
+        forge("start")
+        assert forge("service", "logs", "reader").stdout.split()[-1] == "2"
+    finally:
+        forge("down")
