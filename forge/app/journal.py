@@ -72,6 +72,7 @@ class Journal:
             edits=before.edits,
             secret=before.secret,
             refused=before.refused,
+            fields=before.fields,
             depends_on=desired.depends_on,
             settings=desired.settings,
         )
@@ -126,6 +127,7 @@ class Journal:
             expires_at=made.expires_at,
             edits=made.edits,
             secret=desired.captures_secrets,
+            fields=desired.fields,
             depends_on=desired.depends_on,
             settings=desired.settings,
         )

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from forge.app.lab import LocatedLab, now
 from forge.app.live_services import with_replicas
+from forge.app.load_balancers import load_balancers
 from forge.app.observed import EarlyObservation, ObservedState, begin_observing, observe_lab
 from forge.app.readiness.services import service_health
 from forge.app.readiness.single_look import Look, faults_ended_at
@@ -36,7 +37,7 @@ from forge.plan.values import Allocation, Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
 from forge.state.lock import current_holder
 from forge.state.model import State
-from forge.threads import IMPORT_LOCK, parallel_map
+from forge.threads import IMPORT_LOCK, in_background, parallel_map
 
 _WORKERS = 32
 
@@ -82,6 +83,7 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
     else:
         observed = _observe_attached(lab, live_state, desired, early)
     live = {k: o for k, o in observed.items() if o.owner in (state.owner, None) or k in desired}
+    balancers = in_background(lambda: load_balancers(adapters, state, live))
     look = Look(asked_at, faults_ended_at(state))
     probes = _judge_services(host, desired, live, look)
     probes |= _judge_workloads(lab, live_state, desired_state, live, look, note)
@@ -129,6 +131,7 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
         _lapses(lab, request) if state.faults else (),
         is_suspended,
         "" if is_declared else str(system),
+        balancers.result(),
     )
 
 
@@ -299,4 +302,4 @@ def only_services(found: LabStatus, names: Sequence[str]) -> LabStatus:
             changed=False,
         )
     rows = tuple(row for row in found.rows if row.key.kind == "service" and row.key.name in wanted)
-    return replace(found, rows=rows)
+    return replace(found, rows=rows, load_balancers=())

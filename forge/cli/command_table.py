@@ -26,6 +26,7 @@ _MODULES = {
     "resume": "forge.cli.commands.halting",
     "down": "forge.cli.commands.environment",
     "status": "forge.cli.commands.environment",
+    "output": "forge.cli.commands.output",
     "doctor": "forge.cli.commands.environment",
     "graph": "forge.cli.commands.environment",
     "ps": "forge.cli.commands.environment",

@@ -312,7 +312,7 @@ def _bring_up(rounds: Rounds, console: Console, options: RunFlags) -> None:
     """
 
     def show(plan: Plan) -> None:
-        for line in () if plan.is_empty else plan_lines(plan, console.err, with_kept=False):
+        for line in () if plan.is_empty else plan_lines(plan, console.err):
             console.progress(line)
 
     with closing(ProgressDisplay(console)) as progress:

@@ -13,7 +13,7 @@ from forge.cli.command_table import CommandTable
 SECTIONS = {
     "Set up a lab": ("config", "doctor", "plan", "build", "pull", "up", "apply", "down"),
     "Or use what already runs": ("attach", "detach"),
-    "Look at it": ("status", "ps", "logs", "ui", "graph", "export"),
+    "Look at it": ("status", "ps", "output", "logs", "ui", "graph", "export"),
     "Test it": ("test", "run", "exec", "fault", "evidence"),
     "Halt it for a while": ("stop", "start", "restart", "suspend", "resume"),
     "Work on one part": ("service", "cluster", "stack"),

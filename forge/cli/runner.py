@@ -74,9 +74,11 @@ def run_plan(
     _print_outcome(verb, plan, outcome, time.monotonic() - started, console, detail, stop.signal_number)
 
 
-def show_plan(plan: Plan, console: Console, diffs: Sequence[ObjectDiff] | None = None) -> None:
+def show_plan(
+    plan: Plan, console: Console, diffs: Sequence[ObjectDiff] | None = None, *, verbose: bool = False
+) -> None:
     """Print a plan as the result of a command."""
-    lines = (*plan_lines(plan, console.out), *diff_lines(diffs or (), console.out))
+    lines = (*plan_lines(plan, console.out, with_kept=verbose), *diff_lines(diffs or (), console.out))
     console.result(lines, plan_json(plan) | ({} if diffs is None else {"diff": diff_json(diffs)}))
 
 
@@ -87,7 +89,7 @@ def _print_plan(plan: Plan, console: Console, detail: Detail) -> None:
             console.progress(line)
         return
     if detail is Detail.VERBOSE:
-        lines = plan_lines(plan, console.out, with_kept=False)
+        lines = plan_lines(plan, console.out)
     elif detail is Detail.BRIEF and plan.is_empty:
         lines = ("Nothing to do.",)
     elif console.is_quiet or detail is Detail.BRIEF:

@@ -31,6 +31,7 @@ from forge.plan.values import (
 )
 
 DIFFERS = "configuration differs"
+RUNS_UNDO = "; runs its undo command"
 _KIND_ORDER = tuple(TRAITS)
 
 
@@ -100,7 +101,7 @@ def _skip_deleted_clusters(changes: dict[Key, Change], observed: Mapping[Key, Ob
         if change.verb is not Verb.REMOVE or key.cluster is None:
             left[key] = change
         elif observed[key].needs_lab:
-            left[key] = replace(change, cause=f"{change.cause}; runs its undo command")
+            left[key] = replace(change, cause=change.cause + RUNS_UNDO)
         elif key.cluster not in deleted:
             left[key] = change
     return left

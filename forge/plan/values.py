@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from forge.plan.applied_fields import FieldEdit, Fields
 from forge.plan.kinds import NO_TRAITS, TRAITS, KindTraits
 from forge.plan.objects import UNDO, CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import LabResource, Resource
@@ -126,6 +127,7 @@ class Desired:
         lifetime: Whether a service is meant to end.
         summary: A description of what a step applies, which the plan shows. It contains no secret.
         sources: Like `watched`, for a service's source code. Caches, logs and databases there do not count.
+        fields: The settings to record, so that a later plan can name the one that has changed.
     """
 
     key: Key
@@ -148,6 +150,7 @@ class Desired:
     depends_on: tuple[Key, ...] | None = None
     summary: str = field(default="", compare=False)
     sources: tuple[str, ...] = ()
+    fields: Fields | None = field(default=None, compare=False)
 
 
 PENDING = "an earlier run left it unfinished"
@@ -282,6 +285,7 @@ class Recorded:
         has_listened: True if a run left the service listening on a port, or could not tell. The service then
             does not count as a one-off job.
         is_repeat: True if the service is a Compose one-off that had exited with 0 before its last run.
+        fields: The settings that were last applied, or None if they were not recorded.
     """
 
     key: Key
@@ -308,6 +312,7 @@ class Recorded:
     is_repeat: bool = False
     edits: tuple[CommandEdit, ...] = ()
     lasting: tuple[str, ...] = ()
+    fields: Fields | None = None
 
     @property
     def secret_captures(self) -> Mapping[str, str]:
@@ -357,6 +362,8 @@ class Change:
         layer_files: The paths of the lost files, if they are all in a container's writable layer.
         only_restarts: True if a step is unchanged, so that only its workloads restart and it is not applied
             again.
+        edits: The settings that have changed.
+        are_edits_unknown: True if the state has no record of the earlier settings.
     """
 
     verb: Verb
@@ -370,6 +377,8 @@ class Change:
     reruns_hook: bool = field(default=False, compare=False)
     routine_losses: tuple[str, ...] = field(default=(), compare=False)
     needs_consent: bool = field(default=False, compare=False)
+    edits: tuple[FieldEdit, ...] = field(default=(), compare=False)
+    are_edits_unknown: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

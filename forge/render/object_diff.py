@@ -12,6 +12,7 @@ from forge.plan.reports.object_diff import FieldChange, ObjectDiff
 from forge.plan.values import Key
 from forge.render.plan import MARKS
 from forge.render.style import Style
+from forge.spec.redaction.values import MASK
 
 _COLOURS = {"+": "green", "-": "red", "~": "yellow"}
 
@@ -35,6 +36,8 @@ def _field_lines(field: FieldChange) -> Iterator[str]:
         yield f"+ {field.path}: {after}"
     elif field.after is None:
         yield f"- {field.path}: {before}"
+    elif field.before == field.after == MASK:
+        yield f"~ {field.path}: (changed)"
     elif isinstance(field.before, str) and isinstance(field.after, str) and "\n" in field.before:
         yield f"~ {field.path}:"
         for line in list(unified_diff(field.before.split("\n"), field.after.split("\n"), n=0, lineterm=""))[

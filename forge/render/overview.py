@@ -1,4 +1,4 @@
-"""Format the output of `status`: a table of clusters, workloads, services and forwards.
+"""Format the output of `status`: a table of clusters, workloads, load balancers, services and forwards.
 
 Other resources get a row only if they have a problem.
 """
@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from forge.plan.clusters.kind_config import published_ports
 from forge.plan.faults.node_faults import node_faults
 from forge.plan.faults.records import Fault, FaultMode, FaultTarget, TargetType
+from forge.plan.network.balanced_services import BalancedService
 from forge.plan.readiness.states import Cause, State
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
 from forge.plan.resources import ClusterResource, Driver, ServiceResource
@@ -89,6 +90,15 @@ def _rows(status: LabStatus) -> Iterator[_Row]:
             yield from _node_rows(row.key.name, status.faults)
             contents = [inner for inner in status.rows if inner.key.cluster == row.key.name]
             yield from (replace(inner, name=f"  {inner.name}") for inner in _contents(contents, faults))
+            yield from _balancer_rows([one for one in status.load_balancers if one.cluster == row.key.name])
+
+
+def _balancer_rows(services: Sequence[BalancedService]) -> Iterator[_Row]:
+    namesakes = Counter(service.name for service in services)
+    for service in services:
+        namespace = f"{service.namespace}/" if namesakes[service.name] > 1 else ""
+        name = f"  {service.cluster}/{namespace}service/{service.name}"
+        yield _Row(name, "load balancer" if service.addresses else "pending", addresses=service.endpoints)
 
 
 def _node_rows(cluster: str, faults: Sequence[Fault]) -> Iterator[_Row]:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from forge.plan.diff import DIFFERS
 from forge.plan.readiness.lifetimes import EXITED
 from forge.plan.reports.text import need_text
 from forge.plan.values import Change, Desired, Plan, Verb
 from forge.render.style import Style
+from forge.spec.redaction.values import MASK
 
 MARKS: Final = {
     Verb.CREATE: "+",
@@ -19,12 +22,19 @@ MARKS: Final = {
     Verb.REMOVE: "-",
     Verb.KEEP: "=",
 }
-_MAX_KEPT: Final = 20
 _SELF_EVIDENT: Final = ("not found", "present", "running", "down")
 """The causes of a planned change that are not printed, because they are obvious.
 
 For example, a resource that is to be created has the cause `not found`.
 """
+_TOTALS: Final = {
+    Verb.CREATE: "create",
+    Verb.START: "start",
+    Verb.UPDATE: "update",
+    Verb.REPLACE: "replace",
+    Verb.REMOVE: "remove",
+    Verb.WAIT: "wait for",
+}
 _COLOURS: Final = {
     Verb.CREATE: "green",
     Verb.START: "yellow",
@@ -36,14 +46,10 @@ _COLOURS: Final = {
 }
 
 
-def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str, ...]:
-    """Format a plan as one line per change, followed by the totals.
-
-    With *with_kept*, unchanged resources get a line too, unless the plan has changes and more than 20
-    unchanged resources would bury them.
-    """
+def plan_lines(plan: Plan, style: Style, *, with_kept: bool = False) -> tuple[str, ...]:
+    """Format each change with its edited fields, and then the totals. *with_kept* lists the unchanged too."""
     changes = [action.change for action in plan.actions]
-    if with_kept and (not changes or len(plan.kept) <= _MAX_KEPT):
+    if with_kept:
         changes += plan.kept
     return (*_lines(changes, plan, style), counts(plan))
 
@@ -75,14 +81,8 @@ def counts(plan: Plan) -> str:
         return f"Nothing to apply. No longer running: {', '.join(exited)}."
     if not verbs:
         return f"No changes: {_plural(len(plan.kept), 'resource')} up to date."
-    number = {verb: verbs.count(verb) for verb in Verb}
-    updates = f"{number[Verb.UPDATE]} to update, " if number[Verb.UPDATE] else ""
-    waits = f", {number[Verb.WAIT]} to wait for" if number[Verb.WAIT] else ""
-    return (
-        f"Plan: {number[Verb.CREATE]} to create, {number[Verb.START]} to start, "
-        f"{updates}{number[Verb.REPLACE]} to replace, {number[Verb.REMOVE]} to remove{waits}, "
-        f"{len(plan.kept)} unchanged."
-    )
+    totals = [f"{verbs.count(verb)} to {words}" for verb, words in _TOTALS.items() if verb in verbs]
+    return f"Plan: {', '.join(totals)}, {len(plan.kept)} unchanged."
 
 
 def plan_json(plan: Plan) -> dict[str, Any]:
@@ -97,6 +97,7 @@ def plan_json(plan: Plan) -> dict[str, Any]:
                 "cause": action.change.cause,
                 "dataLoss": action.change.data_loss or None,
                 "after": [need_text(need) for need in action.after],
+                "fields": _edits_json(action.change),
             }
             for action in plan.actions
         ],
@@ -120,11 +121,49 @@ def _lines(changes: Sequence[Change], plan: Plan, style: Style) -> Iterator[str]
         colour = _COLOURS[change.verb]
         mark = style.paint(f"{MARKS[change.verb]:>3}", colour)
         cause = "" if change.cause in _SELF_EVIDENT else change.cause
+        if change.edits:
+            cause = cause.removeprefix(DIFFERS).removeprefix("; ")
         text = "; ".join(filter(None, (cause, style.paint(change.data_loss, "red"))))
         if subject := _subject(plan.desired.get(change.key)):
             text = f"{text} ({subject})" if text else subject
         verb = f"{change.verb:<8}" if text else str(change.verb)
         yield f"{mark} {change.key!s:<{width}}  {style.paint(verb, colour)} {text}".rstrip()
+        yield from (f"      {line}" for line in _edit_lines(change))
+
+
+def _edit_lines(change: Change) -> Iterator[str]:
+    if change.are_edits_unknown:
+        yield "? the changed field is unknown, because the state has no record of the earlier settings"
+    # Any edit replaces a service, so a mark there would say nothing.
+    mark = "   (forces replacement)" if _is_forced(change) and change.key.kind != "service" else ""
+    for edit in change.edits:
+        before, after = (json.dumps(value, ensure_ascii=False) for value in (edit.before, edit.after))
+        path = edit.path if edit.path.isprintable() else json.dumps(edit.path)
+        if edit.before is None:
+            yield f"+ {path}: {'(hidden)' if edit.is_hidden else after}{mark}"
+        elif edit.after is None:
+            yield f"- {path}: {'(hidden)' if edit.is_hidden else before}{mark}"
+        else:
+            yield f"~ {path}: {'(changed)' if edit.is_hidden else f'{before} -> {after}'}{mark}"
+
+
+def _is_forced(change: Change) -> bool:
+    return change.verb is Verb.REPLACE and change.cause.startswith(DIFFERS)
+
+
+def _edits_json(change: Change) -> list[dict[str, Any]] | None:
+    """Return the changed fields, or None if they are unknown. A value that may be secret is `***`."""
+    if change.are_edits_unknown:
+        return None
+    found = []
+    for edit in change.edits:
+        before, after = (
+            MASK if edit.is_hidden and one is not None else one for one in (edit.before, edit.after)
+        )
+        found.append(
+            {"path": edit.path, "before": before, "after": after, "forcesReplacement": _is_forced(change)}
+        )
+    return found
 
 
 def _subject(desired: Desired | None) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import asdict
 from typing import Any
 
 from forge.plan.readiness.lifetimes import EXITED
@@ -194,6 +195,7 @@ def status_json(status: LabStatus) -> dict[str, Any]:
         "configError": None if status.config_error is None else status.config_error.what,
         "lastOperation": status.last_operation or None,
         "faults": [fault_json(fault) | lapses.get(fault.name, {}) for fault in status.faults],
+        "loadBalancers": list(map(asdict, status.load_balancers)),
         "resources": [
             {
                 "kind": row.key.kind,

@@ -13,6 +13,7 @@ from ipaddress import ip_address, ip_network
 from itertools import chain
 from typing import Any
 
+from forge.plan.applied_fields import fields_json, parse_fields
 from forge.plan.faults import links
 from forge.plan.faults.records import Fault
 from forge.plan.fingerprint import keyed
@@ -147,7 +148,7 @@ class State:
 
 
 def to_json(state: State) -> dict[str, Any]:
-    """Encode a lab's state for the state file. It includes no `env` value and no secret capture."""
+    """Encode a lab's state for the state file. It includes nothing that may be a secret."""
     operation = state.last_operation
     return {
         "apiVersion": API_VERSION,
@@ -269,6 +270,7 @@ def record_json(record: Recorded) -> dict[str, Any]:
         **({"hasListened": True} if record.has_listened else {}),
         **({"isRepeat": True} if record.is_repeat else {}),
         **({"settings": record.settings} if record.settings else {}),
+        **({"fields": fields_json(record.fields)} if record.fields is not None else {}),
         **({"pending": True} if record.pending else {}),
         **({"defaultedObjects": _defaulted(record.objects)} if record.objects else {}),
         **({"defaultedReleases": _defaulted(record.releases)} if record.releases else {}),
@@ -346,6 +348,7 @@ def _record(key: str, value: Mapping[str, Any]) -> Recorded:
         outputs=tuple(StepOutput(str(kind), str(name)) for kind, name in value.get("outputs", ())),
         resume=bool(value.get("resume")),
         settings=str(value.get("settings", "")),
+        fields=parse_fields(dict(value["fields"])) if "fields" in value else None,
         pending=bool(value.get("pending")),
         expires_at=None if value.get("expiresAt") is None else float(value["expiresAt"]),
         edits=tuple(map(_edit, value.get("edits", ()))),

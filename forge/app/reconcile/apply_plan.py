@@ -24,6 +24,7 @@ from forge.app.reconcile.desired import (
 from forge.app.reconcile.dispatch import Dispatcher
 from forge.app.reconcile.events import TaskEvents
 from forge.app.reconcile.executor import Executor, ExecutorContext
+from forge.app.reconcile.field_recorder import FieldRecorder
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.reconcile.masking import RunMasking
 from forge.app.reconcile.prepare import PreparedPlan
@@ -97,6 +98,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     masking = RunMasking(prepared, journal)
     journal.hide_captures(desired_state.resources, masking.secrets().has_secret)
     _repair_records(journal, prepared)
+    _record_missing_fields(journal, desired_state.resources)
     for cluster in desired_state.clusters.values():
         adapters.clusters.update_images(cluster)
     late = LateValues(prepared, journal, adapters)
@@ -201,7 +203,10 @@ class LateValues:
             self.journal.state,
             self.adapters,
         )
-        return catalog.resolve(desired_state.spec, context, desired)
+        resolved = catalog.resolve(desired_state.spec, context, desired)
+        if resolved.key.traits.in_sequence:
+            return resolved
+        return FieldRecorder(desired_state.spec, desired_state.loaded, context.key).with_fields(resolved)
 
 
 def _register(lab: LocatedLab, owner: Owner, runtime: str) -> None:
@@ -294,3 +299,13 @@ def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
             journal.update_fingerprint(key, found.fingerprint)  # converted from an earlier release's
         if key not in wanted and key not in prepared.observed and not prepared.partial:
             journal.remove_record(key)
+
+
+def _record_missing_fields(journal: Journal, desired: Mapping[Key, Desired]) -> None:
+    """Record the settings of the unchanged resources whose records have none."""
+    records = []
+    for key, record in journal.state.resources.items():
+        is_applied = record.phase is RecordPhase.CREATED and record.fields is None
+        if is_applied and key in desired and desired[key].fingerprint == record.fingerprint:
+            records.append(replace(record, fields=desired[key].fields))
+    journal.update_records(records)

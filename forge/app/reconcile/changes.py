@@ -12,17 +12,19 @@ from forge.app.observed import ObservedState
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.restart_steps import restart_steps
 from forge.errors import UsageError
-from forge.plan.diff import DIFFERS, diff
+from forge.plan.diff import DIFFERS, RUNS_UNDO, diff
 from forge.plan.resources import ClusterResource, Driver, StepResource
 from forge.plan.restarts.planning import RestartTrigger
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
+from forge.stack.changes.losses import declared_outputs
 from forge.stack.changes.overlaps import StepOverlaps
 from forge.stack.changes.retyped import RETYPED, was_applied_as_text
 from forge.stack.changes.step_drift import steps_of
 from forge.stack.objects.cluster_view import ClusterView
 
 _REQUESTED = "requested with --replace"
+_MOVED = "has moved to another position"
 
 
 def plan_changes(
@@ -73,6 +75,8 @@ def plan_changes(
             final.append(Change(Verb.REPLACE, change.key, _REQUESTED))
         elif change.cause == DIFFERS and _is_retyped(desired[change.key], observed[change.key], live):
             final.append(replace(change, cause=RETYPED))
+        elif change.cause.endswith(RUNS_UNDO) and _keeps_its_undo(change.key, changes, desired, live):
+            final.append(replace(change, cause=_MOVED))
         elif change.key in hooked:
             cause = f"{change.cause}; upgrades, because a hook runs the image"
             final.append(replace(change, cause=cause, reruns_hook=True))
@@ -80,6 +84,19 @@ def plan_changes(
             final.append(replace(change, only_restarts=change.key in restarting))
     with_losses = LossFinder(live, desired, observed, clusters.view_of, replaced).mark(final, forced)
     return with_losses, frozenset(forced)
+
+
+def _keeps_its_undo(
+    removed: Key, changes: Iterable[Change], desired: Mapping[Key, Desired], live: ObservedState
+) -> bool:
+    """Whether a removed step has only moved, so that another step takes over its undo commands."""
+    steps = steps_of(str(removed.cluster), desired)
+    cluster = Key("cluster", str(removed.cluster))
+    is_new = any(one.key == cluster and one.verb in (Verb.CREATE, Verb.REPLACE) for one in changes)
+    if not steps or is_new or removed not in live.recorded:
+        return False
+    undos = {output for output in live.recorded[removed].outputs if output.is_undo}
+    return undos <= declared_outputs(next(iter(steps.values())).cluster_steps())
 
 
 def _is_retyped(desired: Desired, found: Observed, live: ObservedState) -> bool:

@@ -14,6 +14,7 @@ from forge.app.reconcile.desired import (
     load_desired_state,
 )
 from forge.app.reconcile.dropped_addresses import reject_dropped_addresses
+from forge.app.reconcile.field_recorder import FieldRecorder, with_edits
 from forge.app.reconcile.recalled import state_without_refresh
 from forge.app.reconcile.resume import with_left_alone, with_resumed, without_reruns
 from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
@@ -155,12 +156,15 @@ def prepare(  # noqa: PLR0913 - independent options
     observed = with_due_services(observed, wanted, recorded, named, is_whole_up=is_whole_up)
 
     desired = without_reruns(known.owner, wanted, observed, recorded)
+    recorder = FieldRecorder(desired_state.spec, desired_state.loaded, known.key)
+    desired = {key: recorder.with_fields(one) for key, one in desired.items()}
     desired_state = replace(desired_state, resources=desired)
     restarts = RestartTracker(lab.state_dir, live_state, desired, desired_state.clusters, observed)
     changes, forced = plan_changes(
         live_state, desired, observed, restarts.triggers(), replacements, restarts.hooked_steps
     )
     changes = _explained(changes, desired, known.faults, restarts.live_updates)
+    changes = with_edits(changes, desired, recorded, known.key)
     for warning in restarts.live_updates.skipped_runs():
         note(WarningNote(warning))
     if not only:

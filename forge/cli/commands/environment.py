@@ -58,6 +58,7 @@ def plan(
     diff: Annotated[
         bool, Option("--diff", help="Also show the changed fields of Kubernetes objects.")
     ] = False,
+    verbose: Annotated[bool, Option("-v", "--verbose", help="Also list the unchanged resources.")] = False,
     replacements: Replace = None,
     rebuild: Rebuild = False,
 ) -> None:
@@ -66,12 +67,17 @@ def plan(
     from forge.app.run_options import RunOptions
 
     request = RunOptions(replace=tuple(replacements or ()), rebuild=rebuild)
-    if _show_plan(flags, request, diff=diff) and detailed_exitcode:
+    if _show_plan(flags, request, diff=diff, verbose=verbose) and detailed_exitcode:
         raise typer.Exit(3)
 
 
 def _show_plan(
-    flags: GlobalFlags, request: RunOptions, names: Sequence[str] = (), *, diff: bool = False
+    flags: GlobalFlags,
+    request: RunOptions,
+    names: Sequence[str] = (),
+    *,
+    diff: bool = False,
+    verbose: bool = False,
 ) -> bool:
     """Print the plan and return whether it has changes."""
     from forge.app import up as use_case
@@ -82,7 +88,7 @@ def _show_plan(
     with session(flags) as (lab, console):
         named = replace(lab, named=tuple(names))
         prepared = use_case.plan(named, console.note, only(named, request, names) if names else request)
-        show_plan(prepared.plan, console, plan_diff(prepared) if diff else None)
+        show_plan(prepared.plan, console, plan_diff(prepared) if diff else None, verbose=verbose)
     return not prepared.plan.is_empty
 
 
@@ -198,7 +204,7 @@ def _up(
     from forge.plan.data_safety.deletion_policy import UP_SERVICES
 
     if flags.dry_run:
-        _show_plan(flags, request, names)
+        _show_plan(flags, request, names, verbose=verbose)
         return
     with session(flags) as (lab, console), LabOutput(lab, console) as output:
         console.is_quiet = quiet

@@ -18,6 +18,12 @@ class BalancedService:
     addresses: tuple[str, ...]
     ports: tuple[int, ...]
 
+    @property
+    def endpoints(self) -> list[str]:
+        """Each address with the Service's ports, as in `10.0.0.1:80,443`."""
+        hosts = (f"[{address}]" if ":" in address else address for address in self.addresses)
+        return [f"{host}:{','.join(map(str, self.ports))}" for host in hosts]
+
 
 def balanced_services(cluster: str, services: Iterable[Object]) -> list[BalancedService]:
     found = []

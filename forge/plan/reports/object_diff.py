@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Key, Verb
+from forge.spec.redaction.plain import is_plain_setting
 from forge.spec.redaction.values import MASK, without_secrets
 
 _BOOKKEEPING = (
@@ -23,6 +24,7 @@ _BOOKKEEPING = (
     "kubectl.kubernetes.io/last-applied-configuration",
 )
 _CREDENTIAL = re.compile(r"PRIVATE KEY|(passw\w+|token|secret|api[-_]?key)[\"']?\s*[:=]", re.IGNORECASE)
+_VARIABLE = re.compile(r"[cC]ontainers\[[^]]+\]\.env\[([A-Za-z_][^]]*)\]\.value$")
 _SHORTEST_SUBSTRING = 4
 
 
@@ -67,6 +69,8 @@ def field_changes(before: Object, after: Object, secrets: Collection[str]) -> tu
         if values[0] == values[1]:
             continue
         is_secret = path.startswith(opaque) or values != [side.get(path) for side in redacted]
+        if variable := _VARIABLE.search(path):
+            is_secret = not all(is_plain_setting(variable[1], str(v)) for v in values if v is not None)
         if is_secret or any(contains_secret(str(v), secrets) for v in values if v is not None):
             values = [None if value is None else MASK for value in values]
         changes.append(FieldChange(path, *values))

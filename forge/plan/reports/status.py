@@ -10,6 +10,7 @@ from forge.errors import ForgeError
 from forge.plan.captures import describe_moves
 from forge.plan.faults.records import Fault
 from forge.plan.images.build_inputs import changed_inputs_text
+from forge.plan.network.balanced_services import BalancedService
 from forge.plan.objects import ObjectRef
 from forge.plan.readiness.lifetimes import EXITED, IF_A_JOB, IF_ONCE, REPEAT_FAILED, starts_again
 from forge.plan.readiness.states import Cause, Program, Verdict, are_judged, judge, service_state
@@ -124,6 +125,7 @@ class LabStatus:
         lapsed: The name of each fault that has lost its effect, with the reason.
         is_suspended: True if `suspend` has frozen the lab.
         attached_to: For an attachment, a phrase such as `the Compose project shop`.
+        load_balancers: The LoadBalancer Services of the running clusters.
     """
 
     environment: str
@@ -138,6 +140,7 @@ class LabStatus:
     lapsed: tuple[tuple[str, str], ...] = ()
     is_suspended: bool = False
     attached_to: str = ""
+    load_balancers: tuple[BalancedService, ...] = ()
 
     @property
     def ok(self) -> bool:

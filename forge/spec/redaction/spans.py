@@ -10,6 +10,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span, display_key
+from forge.spec.redaction.plain import is_plain_setting, may_name_secret
 from forge.spec.redaction.values import doubtful_words
 
 SECRET_KEYS = frozenset(
@@ -27,6 +28,10 @@ COMMAND_KEYS = frozenset({"args", "command", "entrypoint", "unless", "undo", "pr
 """The forge.yaml keys that hold a command. Error excerpts mask the arguments that may be secrets."""
 
 
+_WITH_PLAIN_VALUES = ("env", "values", "properties", "labels", "kindConfig")
+"""The masked fields in which a plain word or number stays visible, so that an error shows what is wrong."""
+
+
 def holds_secrets(key: str) -> bool:
     return key in SECRET_KEYS or key in SECRET_LISTS
 
@@ -41,6 +46,12 @@ def doubtful_parts(node: Node) -> list[Node]:
     if len(words) < len(items):
         return [node]
     return [items[index] for index in doubtful_words(words)]
+
+
+def _is_plain_literal(node: ScalarNode, path: Path) -> bool:
+    is_named = isinstance(path[-1], str) and path[-1] not in _WITH_PLAIN_VALUES
+    is_literal = bool(node.text) and node.written is None
+    return is_named and is_literal and is_plain_setting(str(path[-1]), node.text)
 
 
 def secret_spans(root: Node, hides: Collection[Path] = (), file: str = "") -> dict[int, list[Span]]:
@@ -61,7 +72,7 @@ class _SpanFinder:
     file: str
     spans: dict[int, list[Span]] = field(default_factory=dict)
     hidden: set[Span] = field(default_factory=set)
-    seen: set[tuple[int, bool]] = field(default_factory=set)
+    seen: set[tuple[int, bool, bool]] = field(default_factory=set)
 
     def visit(self, node: Node, path: Path, *, secret: bool, flat: bool = False) -> None:
         """Collect the source spans to mask in a YAML node and below it.
@@ -70,16 +81,28 @@ class _SpanFinder:
         so a collection nested in it is masked entirely, including its keys.
         """
         secret = secret or path in self.hides
-        if (id(node), secret) in self.seen:
+        visited = (id(node), secret, self._may_show(path))
+        if visited in self.seen:
             return
-        self.seen.add((id(node), secret))
+        self.seen.add(visited)
         if isinstance(node, MapNode):
             self._visit_map(node, path, secret=secret, flat=flat)
         elif isinstance(node, ListNode):
             for index, item in enumerate(node.items):
                 self._visit_inner(item, (*path, index), secret=secret, flat=flat)
-        elif secret:
+        elif secret and not (self._may_show(path) and _is_plain_literal(node, path)):
             self._hide(node.span)
+
+    def _may_show(self, path: Path) -> bool:
+        """Whether *path* lies in a field whose plain values are shown, and below no name of a secret."""
+        names = [step for step in path if isinstance(step, str)]
+        fields = [index for index, name in enumerate(names) if name in _WITH_PLAIN_VALUES]
+        if not fields or any(path[: len(unknown)] == unknown for unknown in self.hides):
+            return False
+        others = [name for name in names if name not in _WITH_PLAIN_VALUES]
+        if any(holds_secrets(name) or name in COMMAND_KEYS or name.startswith("x-") for name in others):
+            return False
+        return not any(name == "value" or may_name_secret(name) for name in names[fields[0] :])
 
     def _visit_map(self, node: MapNode, path: Path, *, secret: bool, flat: bool) -> None:
         for key, value in node.entries.items():
@@ -97,7 +120,7 @@ class _SpanFinder:
                 self._visit_inner(value, (*path, key), secret=below, flat=flat)
         for lost in node.lost:
             self._hide(lost.span)
-            self.visit(lost, path, secret=True)
+            self.visit(lost, (), secret=True)
 
     def _visit_inner(self, node: Node, path: Path, *, secret: bool, flat: bool) -> None:
         if flat and not isinstance(node, ScalarNode):

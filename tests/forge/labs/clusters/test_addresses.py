@@ -1,5 +1,7 @@
 """Load-balancer addresses and their captures, as Services and pools change on embedded clusters."""
 
+from pathlib import Path
+
 import pytest
 
 from tests.forge.kit.forked_forge import ForkedForge
@@ -14,7 +16,7 @@ STACKS = {
         "steps": [
             {"type": "exec", "command": MAKE, "unless": ["test", "-e", "rows"]},
             {"type": "capture", "resource": "service/gw", "jsonpath": f"http://{IP}:8080", "key": "url"},
-            {"type": "capture", "resource": "service/gw", "jsonpath": "{.metadata.uid}", "key": "uid"},
+            {"type": "capture", "resource": "service/gw", "jsonpath": "{.metadata.uid}", "key": "join-token"},
             {"type": "exec", "command": ["sh", "-c", "echo row >>rows"]},
         ]
     },
@@ -110,5 +112,47 @@ def test_a_reader_of_a_stopped_cluster_starts_with_its_files(request, tmp_path):
         assert problems(forge) == []
         forge("start")
         assert forge("service", "logs", "reader").stdout.split()[-1] == "2"
+    finally:
+        forge("down")
+
+
+def test_status_and_output_show_the_addresses_and_hide_secrets(forge):
+    address = kubectl(forge, "east", "get", "service/gw", f"-ojsonpath={IP}")
+    (row,) = [line for line in forge("status").stdout.splitlines() if "east/service/gw" in line]
+    assert row.endswith(f"{address}:8080")
+    assert forge.data("status")["loadBalancers"] == [
+        {"cluster": "east", "namespace": "default", "name": "gw", "addresses": [address], "ports": [8080]}
+    ]
+
+    outputs = forge.data("output")["outputs"]
+    assert outputs["loadBalancers.east.default.gw"] == address
+    assert outputs["captures.east.join-token"] == "***"
+    assert Path(outputs["clusters.west.kubeconfig"]).is_file()
+    assert forge("output", "east.url").stdout == f"http://{address}:8080\n"
+
+    uid = kubectl(forge, "east", "get", "service/gw", "-ojsonpath={.metadata.uid}")
+    refused = forge("output", "join-token", check=2)
+    assert (refused.stdout, "--reveal" in refused.stderr) == ("", True)
+    assert forge("output", "join-token", "--reveal").stdout == f"{uid}\n"
+    assert "clusters.east.kubeconfig" in forge("output", "kubeconfig", check=2).stderr
+
+
+def test_an_inserted_step_does_not_make_the_plan_undo_a_moved_one(request, tmp_path):
+    tool = {"type": "exec", "command": ["true"], "undo": ["touch", "undone"]}
+    first = {"type": "configmap", "name": "first"}
+
+    def write_steps(*steps):
+        write_lab(tmp_path, clusters=[{"name": "east", "stacks": ["s"]}], stacks={"s": {"steps": steps}})
+
+    write_steps(tool)
+    forge = ForkedForge(tmp_path, runtime_environ(request, "embedded", tmp_path, None), timeout_s=200)
+    try:
+        forge("up")
+        write_steps(first)
+        assert "runs its undo command" in forge("plan").stdout
+        write_steps(first, tool)
+        assert "undo" not in forge("plan").stdout
+        forge("up")
+        assert not (tmp_path / "undone").exists()
     finally:
         forge("down")

@@ -22,14 +22,23 @@ def hidden_texts(text: str, *unknown: Path) -> list[str]:
     ("text", "expected"),
     [
         pytest.param("name: a", [], id="nothing elsewhere"),
-        pytest.param("env: {A: x, B: 'y z'}", ["x", "'y z'"], id="env"),
+        pytest.param("env: {A: x1, B: 'y z'}", ["x1", "'y z'"], id="env"),
+        pytest.param("env: {MODE: debug, PORT: 80}", [], id="a plain word or number"),
+        pytest.param("env: {ERLANG_COOKIE: open}", ["open"], id="but not under a secret's name"),
+        pytest.param("values: {auth: {root: open}, n: 2}", ["open"], id="nor below one"),
+        pytest.param(
+            "values: {env: [{name: PW, value: open}]}",
+            ["{name: PW, value: open}", "open"],
+            id="nor as a pod's variable",
+        ),
+        pytest.param("{values: &v {a: open}, data: *v}", ["open"], id="nor if it is also a Secret's"),
         pytest.param(
             "args: [x, --token=z, --password, y, -a, k3J9x0Qp]",
             ["--token=z", "y", "k3J9x0Qp"],
             id="arguments",
         ),
         pytest.param("values: {a: {b: [x]}}", ["x"], id="values at any depth, their keys stay"),
-        pytest.param("env: {A: {b: x}}", ["{b: x}", "x"], id="what is nested in env goes whole"),
+        pytest.param("env: {A: {b: x}}", ["{b: x}"], id="what is nested in env goes whole"),
         pytest.param("env: {A: [x]}", ["[x]", "x"], id="a list in env too"),
         pytest.param("env: {A: &x }", ["&x"], id="an anchor in a value's place"),
         pytest.param("'a b: c': d", ["'a b: c'", "d"], id="a key that looks like none"),
@@ -55,7 +64,7 @@ def test_a_long_value_is_hidden_in_each_of_its_lines() -> None:
 
 
 def test_an_aliased_value_is_masked_at_its_anchor() -> None:
-    text = "{open: &x y, env: {A: *x}}"
+    text = "{open: &x y, env: {TOKEN: *x}}"
     assert hidden_texts(text) == ["&x y"]
 
 
