@@ -5,8 +5,8 @@ BIN    := $(VENV)/bin
 READY  := $(VENV)/.ready
 TOOLS  := $(VENV)/.tools
 JOBS   ?= auto
-# embedded needs no container engine; docker makes KIND clusters; auto uses docker if it and kind are available.
-LAB_RUNTIME ?= embedded
+# embedded needs Linux and no engine; docker makes KIND clusters; auto uses docker if it and kind are available.
+LAB_RUNTIME ?= $(if $(filter Linux,$(shell uname -s)),embedded,docker)
 # An editable install is never compiled, so do not download mypyc for it.
 PIP    := PRAXIS_COMPILE=0 $(BIN)/python -m pip install --quiet --disable-pip-version-check
 # uv is several times faster. It does not read pip's settings, so it is told pip's index, and pip is the fallback.

@@ -28,3 +28,13 @@ jobs:
     with:
       stage: floors
       python: "3.12"
+  default-node:
+    # The other jobs pin their node. This one uses what users get: the newest kind, with its default node.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: GOBIN="$HOME/.local/bin" go install sigs.k8s.io/kind@latest
+      - run: PRAXIS_COMPILE=0 pipx install .
+      - run: praxis-forge --config environments/two-clusters/forge.yaml --runtime docker up --wait
+      - run: praxis-forge --config environments/two-clusters/forge.yaml status

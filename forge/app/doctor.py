@@ -18,6 +18,7 @@ from forge.errors import ForgeError, ToolMissing
 from forge.host.clusters.kind.preflight import missing_node_images
 from forge.host.embedded.link_tables import why_services_cannot_link
 from forge.host.system import machine
+from forge.plan.clusters.kind_config import kind_nodes
 from forge.plan.faults.links import needed_modules, paths_of
 from forge.plan.impairment import LinkResource
 from forge.plan.interfaces.host import Host
@@ -98,12 +99,7 @@ def _kind_nodes(lab: LocatedLab, runtime: str) -> int:
         clusters = lab.load().environment.spec.clusters
     except ForgeError:
         return 0
-    count = 0
-    for cluster in clusters:
-        if cluster.driver in (None, "kind"):
-            listed = (cluster.kind_config or {}).get("nodes")
-            count += len(listed) if listed else cluster.nodes.control_planes + cluster.nodes.workers
-    return count
+    return kind_nodes(clusters)
 
 
 def _with_engine_machine(facts: HostFacts, host: Host) -> HostFacts:
@@ -161,6 +157,7 @@ def _facts(lab: LocatedLab, host: Host, desired_state: DesiredState | None) -> H
         service_links_error=why_services_cannot_link() if engine and host.runtime == "embedded" else "",
         refusals=host.check_refusals() if engine else None,
         has_selinux=engine is not None and host.has_selinux(),
+        uses_nftables=engine is not None and host.uses_nftables(),
     )
 
 

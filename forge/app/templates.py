@@ -6,6 +6,7 @@ project in `source/`. The result does not depend on the installation.
 
 from __future__ import annotations
 
+import json
 import re
 import tomllib
 from collections.abc import Iterator
@@ -29,12 +30,28 @@ _GENERATED = re.compile(
 )
 
 
+def known_templates() -> list[str]:
+    return sorted(path.parent.name for path in _PROJECT.glob("environments/*/forge.yaml"))
+
+
+def with_schema(files: dict[Path, bytes], config: Path) -> dict[Path, bytes]:
+    """Return a new lab's files with the JSON schema, and with the comment that points an editor to it."""
+    from forge.spec.init import SCHEMA_COMMENT, SCHEMA_FILE
+    from forge.spec.schema import schema
+
+    files = {**files, config: SCHEMA_COMMENT.encode() + files[config]}
+    if not config.with_name(SCHEMA_FILE).exists():
+        has_includes = re.search(rb"(?m)^include:", files[config]) is not None
+        files[config.with_name(SCHEMA_FILE)] = json.dumps(schema(partial=has_includes)).encode() + b"\n"
+    return files
+
+
 def template_files(name: str, config: Path) -> dict[Path, bytes]:
     """Return the contents of an example environment's files, by the path to which each should be written.
 
     *config* is the path for its forge.yaml. Raises UsageError FG0408 for an unknown template name.
     """
-    known = sorted(path.parent.name for path in _PROJECT.glob("environments/*/forge.yaml"))
+    known = known_templates()
     if name not in known:
         raise UsageError(
             "FG0408", f"no template called {name!r}", hint=f"templates: {', '.join(known)}", changed=False

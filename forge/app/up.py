@@ -16,6 +16,7 @@ from forge.app.lab import LocatedLab
 from forge.app.reconcile import suspension, volumes_for_tests
 from forge.app.reconcile.apply_plan import apply_plan
 from forge.app.reconcile.held_ports import held_ports
+from forge.app.reconcile.inotify import inotify_warning
 from forge.app.reconcile.link_sync import unsupported_link
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
@@ -95,6 +96,7 @@ def _preflight(lab: LocatedLab, prepared: PreparedPlan, note: Callable[[str], No
     spec, adapters = prepared.desired_state.spec, prepared.factories.adapters(prepared.plan.runtime)
     for warning in preflight(spec, prepared.plan, prepared.observed, prepared.state, adapters):
         note(WarningNote(warning))
+    _warn_about_inotify(prepared, note)
     _warn_about_ports(prepared, note)
     _warn_about_sizes(prepared, note)
     if traits_of(prepared.plan.runtime).uses_loopback and not prepared.partial:
@@ -103,6 +105,11 @@ def _preflight(lab: LocatedLab, prepared: PreparedPlan, note: Callable[[str], No
 
         for warning in network_warnings(spec, lab.state_dir):
             note(WarningNote(warning))
+
+
+def _warn_about_inotify(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
+    if prepared.desired_state.clusters and (warning := inotify_warning(prepared)):
+        note(WarningNote(warning))
 
 
 def _warn_about_sizes(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
@@ -187,7 +194,7 @@ def up(
         _preflight(lab, prepared, listener.note)
         prepared = with_reserved_subnet(prepared, _plan_again(prepared, request))
         _before_volumes(prepared, request)
-        return apply_plan(
+        applied, outcome = apply_plan(
             prepared,
             deletions,
             listener.event,
@@ -200,6 +207,9 @@ def up(
             stay_up_s=request.stay_up_s,
             on_applied=listener.applied,
         )
+        if outcome.failed:
+            _warn_about_inotify(prepared, listener.note)
+        return applied, outcome
 
 
 def _before_volumes(prepared: PreparedPlan, request: RunOptions) -> None:

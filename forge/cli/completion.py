@@ -1,4 +1,4 @@
-"""Shell completion scripts, and completion of service, cluster and stack names."""
+"""Shell completion scripts, and the completion of names."""
 
 from __future__ import annotations
 
@@ -45,3 +45,15 @@ def names_of(*kinds: str) -> Callable[[typer.Context], list[str]]:
         return sorted({name for kind, name in names if kind in kinds})
 
     return complete
+
+
+def template_names() -> list[str]:
+    from forge.app.templates import known_templates
+
+    return known_templates()
+
+
+def replaceable_keys(context: typer.Context) -> list[str]:
+    """List the keys that `--replace` takes: the lab's services and clusters, and the steps that have run."""
+    kinds = ("service", "cluster", "step")
+    return [f"{kind}/{name}" for kind in kinds for name in names_of(kind)(context)]

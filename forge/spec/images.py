@@ -8,9 +8,10 @@ from collections.abc import Mapping, Sequence
 from operator import not_
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, StrictBool, WithJsonSchema, model_validator
 
 from forge.spec.build_sources import BuildContext, BuildSecret, BuildSsh, ContextName
+from forge.spec.expression import as_text, evaluate_when
 from forge.spec.fields import (
     AbsolutePath,
     ContainerVariable,
@@ -23,6 +24,7 @@ from forge.spec.fields import (
     Text,
     field_error,
 )
+from forge.spec.parser.nodes import ListNode, Node, ScalarNode, at, child
 
 DEFAULT_PLATFORM_VARIABLE = "DOCKER_DEFAULT_PLATFORM"
 _RESTARTABLE = r"(service|deployment|statefulset|daemonset)/[a-z0-9.*-]{1,253}"
@@ -33,14 +35,14 @@ def qualify(reference: str) -> str:
 
     If the reference has a digest, its tag is dropped.
     """
-    name, at, digest = reference.partition("@")
+    name, has_digest, digest = reference.partition("@")
     registry, slash, path = name.partition("/")
     if not slash or not ("." in registry or ":" in registry or registry == "localhost"):
         registry, path = "docker.io", name
     if registry in ("docker.io", "index.docker.io"):
         registry, path = "docker.io", path if "/" in path else f"library/{path}"
     path, _, tag = path.partition(":")
-    return f"{registry}/{path}@{digest}" if at else f"{registry}/{path}:{tag or 'latest'}"
+    return f"{registry}/{path}@{digest}" if has_digest else f"{registry}/{path}:{tag or 'latest'}"
 
 
 def declared_name(images: Sequence[Image], reference: str) -> str:
@@ -85,6 +87,32 @@ def _restartable(pattern: str) -> str:
         help_ = "write service/NAME, deployment/NAME, statefulset/NAME or daemonset/NAME; NAME may contain *"
         raise field_error("FG0857", f'"{pattern[:70]}" names no service or workload', help_)
     return pattern
+
+
+def _is_wanted(when: str) -> bool | None:
+    """Evaluate an image's `when`. Returns None if it is no condition, such as `yes` or a missing input."""
+    is_condition = when.strip() in ("true", "false", "") or "==" in when or "!=" in when
+    return evaluate_when(when, str) if is_condition and "${env:" not in when and "{{" not in when else None
+
+
+def _condition(when: bool | str) -> bool | str:
+    if _is_wanted(as_text(when)) is None:
+        raise field_error("FG0104", "must be true, false or a comparison", 'for example "${env:BUILD} == 1"')
+    return when
+
+
+def drop_unwanted_images(root: Node) -> None:
+    """Remove the images whose `when` is false from the YAML tree, after its inputs were substituted."""
+    images = at(root, ("spec", "images"))
+    if not isinstance(images, ListNode):
+        return
+    for image in tuple(images.items):
+        when = child(image, "when")
+        if (
+            isinstance(when, ScalarNode)
+            and _is_wanted("" if when.value is None else as_text(when.value)) is False
+        ):
+            images.items.remove(image)
 
 
 class LiveUpdateRule(SpecModel):
@@ -200,6 +228,12 @@ class Image(SpecModel):
     push: Annotated[ImageName, AfterValidator(_pushable)] | None = Field(
         default=None,
         description="Reference, with its registry, that it is pushed to for the existing clusters in `load`.",
+    )
+
+    when: Annotated[StrictBool | Text, AfterValidator(_condition)] | None = Field(
+        default=None,
+        exclude_if=not_,
+        description="Leave this entry out unless this is true: `a == b`, `a != b`, or an input.",
     )
 
     def is_loaded_into(self, cluster: str) -> bool:

@@ -15,6 +15,10 @@ from forge.spec.parser.scalars import resolve
 from forge.spec.procfile import is_procfile_name
 from forge.spec.show import yaml_text
 
+SCHEMA_FILE = "forge.schema.json"
+SCHEMA_COMMENT = f"# yaml-language-server: $schema={SCHEMA_FILE}\n"
+"""The first line with which an editor finds the schema, for completion and checks."""
+
 _STARTER = """\
 # A lab for praxis-forge: two small web servers, one waiting for the other.
 #
@@ -22,9 +26,6 @@ _STARTER = """\
 #   praxis-forge up         create or update the lab
 #   praxis-forge status     show its state
 #   praxis-forge down       remove it
-#
-# For completion and checks in an editor: praxis-forge config schema > forge.schema.json,
-# then make this the first line:  # yaml-language-server: $schema=forge.schema.json
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment
 

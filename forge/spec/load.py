@@ -6,7 +6,7 @@ Loading changes nothing on disk, and its errors mask the values that may be secr
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -16,11 +16,12 @@ from forge.spec.compose.choice import NO_CHOICE, ComposeChoice
 from forge.spec.compose.project import ComposeReader, ProjectIdentity
 from forge.spec.compose.sources import DEFAULT_FILES, is_compose_file
 from forge.spec.files import Files, FolderFiles, NoFiles
-from forge.spec.inputs import substitute_inputs
+from forge.spec.images import drop_unwanted_images
+from forge.spec.inputs import substitute_in_path, substitute_inputs
 from forge.spec.model import Environment
 from forge.spec.parser.compose import compose
 from forge.spec.parser.events import YamlProblem
-from forge.spec.parser.nodes import MapNode, Node, ScalarNode, at
+from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, at
 from forge.spec.parser.pasted import paste_problem
 from forge.spec.parser.text import MAX_BYTES, decode, lines_of
 from forge.spec.port_ranges import expand_port_ranges
@@ -142,6 +143,7 @@ def load_bytes(
     """
     root, documents, faults = read_tree(data, file, files or NoFiles(), read_compose, choice, environ=environ)
     inputs, unfilled = substitute_inputs(root, environ or {})
+    drop_unwanted_images(root)
     quote_env_values(root)
     expand_port_ranges(root)
     if name is not None:
@@ -212,13 +214,32 @@ def read_tree(
             main, file, files, lambda text, name: parse(text.encode(), name), read_compose, choice
         )
         documents = reader.documents()
-        root = expand([document.root for document in documents.values()])
+        roots = [document.root for document in documents.values()]
+        counts: dict[str, str] = {}
+        root = expand(roots, lambda count: counts.update(_substitute_early(roots, count, environ or {})))
+        documents[""] = replace(documents[""], variables=counts)
         return root, reader.inline_kind_configs(root, environ or {}) | documents, faults
     except ReuseError as error:
         place = Place(file_name(file, error.span.file), error.span.line, error.span.column)
         shown = Excerpt(error.shown, 1, len(error.shown)) if error.shown else None
         problem = Problem(error.code, Severity.ERROR, error.message, place, help=error.help, excerpt=shown)
     raise ConfigErrors(file, [problem])
+
+
+def _substitute_early(
+    roots: Sequence[Node], scalar: ScalarNode, environ: Mapping[str, str]
+) -> dict[str, str]:
+    """Fill in the inputs of one scalar before the files are merged, and return their values."""
+    declared = ListNode(scalar.span)
+    for root in roots:
+        if isinstance(inputs := at(root, ("spec", "inputs")), ListNode):
+            declared.items += inputs.items
+    whole = MapNode(scalar.span, {"spec": MapNode(scalar.span, {"inputs": declared})})
+    try:
+        return substitute_in_path(whole, scalar, environ)
+    except ValueError as error:
+        (wrong,) = error.args
+        raise ReuseError(wrong.code, wrong.message, scalar.span, wrong.help) from None
 
 
 def _rename(root: Node, name: str) -> None:

@@ -35,8 +35,13 @@ _INCLUDE = {
 }
 _LISTS = {
     "type": "object",
-    "additionalProperties": {"type": "array"},
-    "description": "Lists by name, for `repeat` and for `{{ lists.NAME }}`.",
+    "additionalProperties": {
+        "anyOf": [
+            {"type": "array"},
+            {"type": "object", "properties": {"count": {}}, "required": ["count"], "maxProperties": 1},
+        ]
+    },
+    "description": "Lists by name, for `repeat` and for `{{ lists.NAME }}`. `{count: N}` is 1 to N.",
 }
 _ENTRY_KEYS = {
     "repeat": {

@@ -16,6 +16,7 @@ from forge.plan.data_safety.ownership import APPLIED_BY, is_owned
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef, StepOutput
+from forge.spec.fields import Label
 from forge.spec.kustomize import ImageOverride, Patch
 from forge.spec.object_metadata import ObjectMetadata
 from forge.spec.parser.nodes import Path
@@ -101,6 +102,48 @@ class ManifestFilesStep(ApplyStep):
         if self.images or self.patches:
             return [("the result of `images` and `patches`", self.kustomized(sources))]
         return self.manifests(sources)
+
+
+class NamespacedFilesStep(ManifestFilesStep):
+    """A step that applies manifests in a namespace, as `kubectl apply --namespace` does."""
+
+    namespace: Label | None = Field(
+        default=None, exclude_if=not_, description="Namespace of the objects that name none. It must exist."
+    )
+
+    def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
+        documents = super().documents(sources)
+        if self.namespace is None:
+            return documents
+        placed = []
+        for one in documents:
+            metadata = one.object["metadata"]
+            metadata = {**metadata, "namespace": metadata.get("namespace") or self.namespace}
+            placed.append(replace(one, object={**one.object, "metadata": metadata}))
+        return tuple(placed)
+
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        for ref in super().objects(sources):
+            yield ref if ref.namespace or not self.namespace else replace(ref, namespace=self.namespace)
+
+    def run(self, task: StepTask) -> StepResult:
+        for one in self.documents(task.sources) if self.namespace else ():
+            ref = ObjectRef.of(one.object)
+            if ref.namespace != self.namespace and not _is_cluster_scoped(ref, task):
+                raise OperationFailed(
+                    "FG0734",
+                    f"{task.name}: {ref} is not in the step's namespace, {self.namespace}",
+                    why=f"{one.place} names a namespace of its own",
+                    hint="remove `namespace` from the step or from the object",
+                    changed=False,
+                )
+        return super().run(task)
+
+
+def _is_cluster_scoped(ref: ObjectRef, task: StepTask) -> bool:
+    group = ref.api_version.rpartition("/")[0]
+    resolved = task.kube.resolve(f"{ref.kind}.{group}".rstrip(".").lower(), ref.namespace)
+    return resolved is not None and not resolved.namespace
 
 
 @lru_cache(maxsize=512)  # every step that prunes parses the same files

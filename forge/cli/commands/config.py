@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 from typer import Option
 
+from forge.cli.completion import template_names
 from forge.cli.options import COMPOSE, LAB, GlobalFlags, global_flags
 from forge.cli.session import find_lab, session
 from forge.notes import WarningNote
@@ -73,12 +74,18 @@ def init(
     *,
     force: Annotated[bool, Option("--force", help="Overwrite existing files.")] = False,
     template: Annotated[
-        str | None, Option(metavar="NAME", help="Copy an example environment, such as two-clusters.")
+        str | None,
+        Option(
+            metavar="NAME",
+            help="Copy an example environment, such as two-clusters.",
+            autocompletion=template_names,
+        ),
     ] = None,
 ) -> None:
     """Write a new forge.yaml.
 
     It includes the folder's Compose file or Procfile. Without one, or with --template, it is an example lab.
+    Its first line points editors to forge.schema.json, which is written beside it.
     """
     from forge.app.procfile import find_procfile, lab_from_procfile
     from forge.app.templates import (
@@ -87,6 +94,7 @@ def init(
         is_other_input,
         name_that_fits,
         template_files,
+        with_schema,
         write_new_files,
     )
     from forge.spec.compose.choice import NO_FLAGS
@@ -132,7 +140,7 @@ def init(
             summary += f", which includes {', '.join(choice.files) or compose_file}"
         else:
             files = {lab.config: starter(name).encode()}
-        write_new_files(files, force=force)
+        write_new_files(with_schema(files, lab.config), force=force)
         console.lab = find_lab(flags)  # the new file needs no --config
         lines = (summary, console.hint("next: `praxis-forge plan`, then `praxis-forge up`"))
         console.result(lines, {"path": str(lab.config)})

@@ -12,6 +12,7 @@ from typer import Option
 
 from forge.cli.commands.service import Services
 from forge.cli.commands.stack import ClusterFilter, StackFilter, apply_stacks
+from forge.cli.completion import replaceable_keys
 from forge.cli.options import (
     COMPOSE,
     LAB,
@@ -37,7 +38,12 @@ app = typer.Typer()
 
 Replace = Annotated[
     list[str] | None,
-    Option("--replace", metavar="KEY", help="Recreate a service, a cluster or a step's objects. Repeatable."),
+    Option(
+        "--replace",
+        metavar="KEY",
+        help="Recreate a service, a cluster or a step's objects. Repeatable.",
+        autocompletion=replaceable_keys,
+    ),
 ]
 DeleteData = Annotated[
     bool, Option("--delete-data", help="Also apply edits that delete data, such as a cluster or a claim.")
@@ -120,7 +126,10 @@ def up(
         bool,
         Option("--take-over", help="Mount a volume that another folder has kept, or whose secret is gone."),
     ] = False,
-    for_tests: Annotated[bool, Option("--for-tests", hidden=True)] = False,
+    for_tests: Annotated[
+        bool,
+        Option("--for-tests", hidden=True, help="Start the lab with volumes of its own, as `test` does."),
+    ] = False,
     rebuild: Rebuild = False,
     no_build: NoBuild = False,
     build: Annotated[bool, always_so("--build")] = False,

@@ -18,12 +18,18 @@ app = typer.Typer()
 PAGES = Path(__file__).parents[2] / "explain"
 
 
+def _codes() -> list[str]:
+    return sorted(page.stem for page in PAGES.glob("FG*.md"))
+
+
 @app.command()
 @global_flags("output", read_only=True)
 def explain(
     flags: GlobalFlags,
     *,
-    code: Annotated[str | None, Argument(metavar="CODE", help="An error code, such as FG0401.")] = None,
+    code: Annotated[
+        str | None, Argument(metavar="CODE", help="An error code, such as FG0401.", autocompletion=_codes)
+    ] = None,
 ) -> None:
     """Explain an error code, or list all codes."""
     with session(flags) as (_, console):

@@ -340,7 +340,7 @@ def _observe_one(target: ClusterTarget, status: ProcessStatus | None) -> Observe
     if metadata is None:
         raise ValueError(f"no metadata for {target.key}")
     if not metadata.made:
-        return target.as_broken(metadata.owner, "its creation was interrupted")
+        return target.as_broken(metadata.owner, "its creation did not finish")
     if status is None:
         return target.as_stopped(metadata.owner, "its daemon is gone")
     if status.phase not in (ProcessPhase.RUNNING, ProcessPhase.STARTING):

@@ -128,6 +128,9 @@ class EmbeddedHost:
         why = why_unsupported()
         return ProbeResult(ok=not why, detail=why or "the relays apply them")
 
+    def uses_nftables(self) -> bool:
+        return False
+
     def has_selinux(self) -> bool:
         return False
 

@@ -141,7 +141,9 @@ def start_limit_s(container: ContainerInfo) -> float:
 def _patience_s(container: ContainerInfo) -> float:
     """Return the start period of a container's HEALTHCHECK, plus the time of its retries."""
     retries: int = container.health_check.get("Retries") or 3
-    return _seconds(container, "StartPeriod", 0.0) + _seconds(container, "Interval", 30.0) * retries
+    # Docker's interval begins when a probe has ended, and one that hangs lasts until its timeout.
+    retry_s = _seconds(container, "Interval", 30.0) + _seconds(container, "Timeout", 30.0)
+    return _seconds(container, "StartPeriod", 0.0) + retry_s * retries
 
 
 def _seconds(container: ContainerInfo, setting: str, default: float) -> float:

@@ -97,6 +97,11 @@ class ContainerHost:
     def check_refusals(self) -> ProbeResult:
         return helper_images.check_refusals(self._engine)
 
+    def uses_nftables(self) -> bool:
+        with suppress(ForgeError):  # Podman and older clients do not know the field
+            return self._engine.info("{{.FirewallBackend.Driver}}").startswith("nftables")
+        return False
+
     def has_selinux(self) -> bool:
         if self._engine.is_podman:
             return self._engine.info("{{.Host.Security.SELinuxEnabled}}") == "true"

@@ -56,7 +56,7 @@ def rejected(
 ) -> OperationFailed:
     """Build the error for a request that the server rejected. *why* is the server's message."""
     no_namespace = 'namespaces "' in why and "not found" in why
-    hint = "apply its namespace in the same step, or in an earlier one" if no_namespace else ""
+    hint = "check its spelling, or create it in an earlier `namespace` step" if no_namespace else ""
     error = OperationFailed(
         "FG0735", f"cannot {verb} {what}" + (f" ({source})" if source else ""), why=why, hint=hint
     )

@@ -39,10 +39,16 @@ def webhook_host(objects: Sequence[Object], namespace: str) -> str | None:
     The result is None if *objects* have no such webhook with a Service in *namespace*.
     """
     configurations = (o for o in objects if o["kind"] == "ValidatingWebhookConfiguration")
-    services = (_at(w, "clientConfig", "service") for o in configurations for w in _entries(o, "webhooks"))
-    return next(
-        (f"{s.get('name')}.{namespace}.svc" for s in services if _at(s, "namespace") == namespace), None
-    )
+    for configuration in configurations:
+        for webhook in _entries(configuration, "webhooks"):
+            # The manifest with FRR-K8s has a second webhook, with a certificate of its own.
+            checks_pools = any(
+                "ipaddresspools" in rule.get("resources", ()) for rule in _entries(webhook, "rules")
+            )
+            service = _at(webhook, "clientConfig", "service")
+            if checks_pools and _at(service, "namespace") == namespace:
+                return f"{service.get('name')}.{namespace}.svc"
+    return None
 
 
 def memberlist_secret(objects: Sequence[Object], controller: Object) -> str | None:

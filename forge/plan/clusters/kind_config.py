@@ -7,7 +7,7 @@ gets the cluster's `ports`, which is dropped; validation warns about it.
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
@@ -95,3 +95,13 @@ def needs_ipv6(config: Mapping[str, Any] | None) -> bool:
 def _entries(parent: Mapping[str, Any], key: str) -> list[dict[str, Any]]:
     entries = parent.get(key)
     return [entry for entry in entries if isinstance(entry, dict)] if isinstance(entries, list) else []
+
+
+def kind_nodes(clusters: Iterable[Cluster]) -> int:
+    """Count the nodes that these clusters have on a runtime whose default driver is kind."""
+    count = 0
+    for cluster in clusters:
+        if cluster.driver in (None, "kind"):
+            listed = (cluster.kind_config or {}).get("nodes")
+            count += len(listed) if listed else cluster.nodes.control_planes + cluster.nodes.workers
+    return count

@@ -133,6 +133,10 @@ class Host(Protocol):
         """Say whether `fault refuse` can work here, and how Forge knows that, without changing anything."""
         ...
 
+    def uses_nftables(self) -> bool:
+        """Whether Docker writes its firewall rules with nftables, and not with iptables."""
+        ...
+
     def has_selinux(self) -> bool:
         """Whether SELinux is in force, so that containers can read only mounts that are labelled for them."""
         ...

@@ -71,6 +71,7 @@ class HostFacts:
     missing_modules: frozenset[str] | None = None
     service_links_error: str = ""
     has_selinux: bool = False
+    uses_nftables: bool = False
     refusals: ProbeResult | None = None
 
 
@@ -97,8 +98,8 @@ MIN_DISK = 200 * _MIB
 """The least free disk space: enough for the state and logs (at most 10 MB per service), plus headroom."""
 MIN_INOTIFY_INSTANCES = 128
 """The fewest inotify instances that `doctor` accepts: the kernel's default, enough for two nodes."""
-_INOTIFY_PER_NODE = 48
-"""The inotify instances to allow for each node. A control plane holds 27, and more on cgroup v2."""
+_INOTIFY_PER_NODE = 56
+"""The inotify instances for each node. A control plane holds 27, and on cgroup v2 each container one."""
 MIN_FILES = 1024
 
 
@@ -112,8 +113,12 @@ def diagnose(facts: HostFacts, needs: HostRequirements) -> tuple[DoctorFinding, 
     findings.append(_disk(facts))
     findings.append(_memory(facts, needs))
     findings.append(_files(facts, needs))
-    findings.append(_inotify(facts, needs))
+    findings.append(inotify_finding(facts, needs))
     findings.append(_cgroup(facts, needs))
+    if facts.uses_nftables and needs.nodes:
+        found = "Docker uses its nftables backend, under which KIND nodes cannot resolve names"
+        fix = 'set "firewall-backend": "iptables" in daemon.json, and restart Docker'
+        findings.append(DoctorFinding("firewall", Severity.WARNING, found, fix))
     if facts.has_selinux:
         findings.append(_selinux(needs))
     findings.append(_links(facts, needs))
@@ -231,10 +236,10 @@ def _files(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     )
 
 
-def _inotify(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
+def inotify_finding(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     instances = facts.inotify_instances
     wanted = max(MIN_INOTIFY_INSTANCES, _INOTIFY_PER_NODE * needs.nodes)
-    fix = f"sysctl fs.inotify.max_user_instances={max(512, wanted)} fs.inotify.max_user_watches=524288"
+    fix = f"sudo sysctl fs.inotify.max_user_instances={max(512, wanted)} fs.inotify.max_user_watches=524288"
     if facts.is_engine_elsewhere:
         found = f"not checked: the limit is that of the engine's machine, and {wanted} instances are needed"
         return DoctorFinding("inotify", Severity.OK, found)

@@ -54,6 +54,8 @@ def without_secrets(value: object, path: Path = (), *, secret: bool = False) -> 
         below = {key: secret or _is_secret(key, path, is_secret_step=is_secret_step) for key in value}
         if "value" in value and is_secret_name(str(value.get("name"))):  # a variable, as in a pod
             below["value"] = True
+        if path[:2] == ("spec", "inputs") and value.get("secret") is False:
+            below["default"] = False
         return {key: without_secrets(inner, (*path, key), secret=below[key]) for key, inner in value.items()}
     if isinstance(value, list):
         return _list(value, path, secret=secret)

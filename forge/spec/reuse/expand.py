@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import reduce
 
-from forge.spec.parser.nodes import MapNode, Node, at, child
+from forge.spec.parser.nodes import MapNode, Node, ScalarNode, at, child
+from forge.spec.reuse.counted_lists import with_counted_lists
 from forge.spec.reuse.errors import Budget
 from forge.spec.reuse.kind_files import kind_config_paths
 from forge.spec.reuse.merge import Merger, entries_of, finish
@@ -23,17 +24,19 @@ def uses_reuse(root: MapNode) -> bool:
     return any(child(entry, "extends") or child(entry, "remove") for entry in entries_of(root))
 
 
-def expand(roots: Sequence[MapNode]) -> Node:
+def expand(roots: Sequence[MapNode], substitute: Callable[[ScalarNode], None]) -> Node:
     """Merge the YAML trees of a lab's files into one, and expand `repeat` and `extends`.
 
     Later files override earlier ones, and the last is forge.yaml. The `spec.lists` are merged first, so that
     a file can add to a list that another repeats over. Repeats come next, so that one of their entries can be
     overridden. `extends` comes last, so that it sees every override. Raises ReuseError.
+
+    *substitute* fills in the inputs of a scalar that must be known this early.
     """
     merger = Merger()
     lists = [found for root in roots if (found := at(root, _LISTS))]
     merged = reduce(lambda base, over: merger.override(base, over, _LISTS), lists) if lists else None
-    repeater = Repeater(merged and finish(merged, Budget()))
+    repeater = Repeater(merged and with_counted_lists(finish(merged, Budget()), substitute))
     trees: list[Node] = []
     for root in roots:
         content = _content(root, is_main=root is roots[-1])

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import yaml
 
-from forge.errors import OperationFailed
+from forge.errors import ForgeError, OperationFailed
 from forge.plan.objects import Object
 from forge.spec.kustomize import ImageOverride, Patch
 from forge.spec.redaction.values import MASK
@@ -24,6 +24,7 @@ def build_kustomized(
     images: Iterable[ImageOverride],
     patches: Iterable[Patch],
     sources: StepSources,
+    flags: Sequence[str] = (),
 ) -> bytes:
     """Run `kubectl kustomize` to apply image overrides and patches to *base*, and return all its objects.
 
@@ -43,9 +44,9 @@ def build_kustomized(
         "patches": listed,
     }
     entries["kustomization.yaml"] = json.dumps(kustomization).encode()
-    result = sources.lab.tools.run_on_folder(("kubectl", "kustomize"), entries, cancel=sources.cancel)
+    result = sources.lab.tools.run_on_folder(("kubectl", "kustomize", *flags), entries, cancel=sources.cancel)
     if result.exit_code:
-        raise OperationFailed(
+        error = OperationFailed(
             "FG0740",
             f"{sources.name}: kubectl kustomize failed",
             why=f"it exited with code {result.exit_code}",
@@ -53,7 +54,18 @@ def build_kustomized(
             changed=False,
             detail=tuple(_QUOTED_CONTENT.sub(rf"\1{MASK}", "\n".join(result.lines)).splitlines()[-20:]),
         )
+        raise with_helm_advice(error)
     return result.whole_output("kubectl kustomize")
+
+
+def with_helm_advice(error: ForgeError) -> ForgeError:
+    """Return the error of a failed build, with a hint if kubectl could not run helm for `helmCharts`."""
+    if any("helm version -c" in line for line in error.detail):
+        error.hint = (
+            "`helmCharts` needs helm 3 on PATH, because kubectl 1.34 and older cannot run helm 4; "
+            "or install the chart with a `helm` step"
+        )
+    return error
 
 
 def unused_images(images: Iterable[ImageOverride], built: Sequence[Object]) -> Iterator[str]:

@@ -2,29 +2,20 @@
 
 from __future__ import annotations
 
-import posixpath
 from collections.abc import Iterable, Iterator
 from typing import Literal, final
 
-import yaml
 from pydantic import Field
 
 from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.spec.fields import RelativePath
 from forge.stack.apply import ManifestFilesStep
-from forge.stack.directories import list_files
 from forge.stack.exec.commands import command_failed
 from forge.stack.inputs import StepInput
-from forge.stack.manifests import KUSTOMIZATION_FILES
-from forge.stack.objects.kustomized import build_kustomized
+from forge.stack.objects.kustomization_files import read_kustomization
+from forge.stack.objects.kustomized import build_kustomized, with_helm_advice
 from forge.stack.step import StepSources
 from forge.stack.template import Scope
-
-_DIRECTORY_FIELDS = ("resources", "bases", "components", "generators", "transformers", "validators")
-"""The fields of a kustomization that may refer to directories outside its own.
-
-kustomize confines all other references to the kustomization's directory.
-"""
 
 
 @final
@@ -46,10 +37,11 @@ class KustomizeStep(ManifestFilesStep):
         yield "kubectl"
 
     def manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
-        argv = ("kubectl", "kustomize", str(sources.files.path(self.path)))
+        argv = ("kubectl", "kustomize", *self._flags(sources), str(sources.files.path(self.path)))
         result = sources.lab.tools.run(argv, progress=lambda _: None, cancel=sources.cancel)
         if result.exit_code:
-            raise command_failed(sources.name, "kubectl kustomize", result.exit_code, result.lines)
+            error = command_failed(sources.name, "kubectl kustomize", result.exit_code, result.lines)
+            raise with_helm_advice(error)
         yield f"{self.path} (built)", result.whole_output("kubectl kustomize")
 
     def kustomized(self, sources: StepSources) -> bytes:
@@ -58,49 +50,25 @@ class KustomizeStep(ManifestFilesStep):
         kustomize gets the kustomization's folder as its base, and not the built objects, so that a patch may
         refer to an object by the name that it had before `namePrefix`.
         """
-        return build_kustomized(sources.files.path(self.path), self.images, self.patches, sources)
+        return build_kustomized(
+            sources.files.path(self.path), self.images, self.patches, sources, self._flags(sources)
+        )
+
+    def _flags(self, sources: StepSources) -> list[str]:
+        """Return the flags that the kustomization needs. Raises if it loads a file from outside spec.root."""
+        found = read_kustomization(self.path, sources.files.within(ANY_ROOT))
+        for name in found.outside:
+            sources.files.path(name)
+        return ["--enable-helm", *(["--load-restrictor=LoadRestrictionsNone"] if found.outside else [])]
 
     def may_install_cni(self) -> bool:
         return True
 
 
 class _Kustomization(StepInput):
-    """A step's input that is a kustomization: all files in its folder and in those of its local bases."""
+    """A kustomization as a step's input: the files of its folder and its local bases, and those they load."""
 
     def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
         files.path(self.name)  # only the bases may lie outside spec.root
         wide = files.within(ANY_ROOT)
-        return ((name, wide.digest(name)) for name in _local_files(self.name, wide))
-
-
-def _local_files(path: str, files: Files) -> Iterator[str]:
-    """Yield the path of each file below a kustomization's folder and the folders that it refers to.
-
-    Each path is yielded once. Remote bases are skipped.
-    """
-    pending, visited, listed = [path], set(), set()
-    while pending:
-        directory = pending.pop()
-        if posixpath.normpath(directory) in visited:
-            continue
-        visited.add(posixpath.normpath(directory))
-        for name in list_files(directory, files):
-            if posixpath.normpath(name) not in listed:
-                listed.add(posixpath.normpath(name))
-                yield name
-        for reference in _references(directory, files):
-            target = posixpath.normpath(posixpath.join(directory, reference))
-            if files.exists(target) and files.folder(target) is not None:
-                pending.append(target)
-
-
-def _references(directory: str, files: Files) -> Iterator[str]:
-    for name in sorted(KUSTOMIZATION_FILES.intersection(files.folder(directory) or ())):
-        try:
-            document = yaml.safe_load(files.read(posixpath.join(directory, name)))
-        except (yaml.YAMLError, ValueError):
-            continue  # kustomize reports it when the step runs
-        for field in _DIRECTORY_FIELDS:
-            entries = document.get(field) if isinstance(document, dict) else None
-            if isinstance(entries, list):
-                yield from (entry for entry in entries if isinstance(entry, str))
+        return ((name, wide.digest(name)) for name in read_kustomization(self.name, wide).files)

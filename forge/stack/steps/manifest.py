@@ -9,7 +9,7 @@ from pydantic import Field
 
 from forge.plan.interfaces.files import Files
 from forge.spec.fields import RelativePath
-from forge.stack.apply import ManifestFilesStep, mentions_metallb
+from forge.stack.apply import NamespacedFilesStep, mentions_metallb
 from forge.stack.directories import list_manifests
 from forge.stack.inputs import Manifests, StepInput
 from forge.stack.step import StepSources
@@ -17,7 +17,7 @@ from forge.stack.template import Scope
 
 
 @final
-class ManifestStep(ManifestFilesStep):
+class ManifestStep(NamespacedFilesStep):
     """Applies a manifest file or directory without templating."""
 
     SHOWN = ("path",)
@@ -37,4 +37,4 @@ class ManifestStep(ManifestFilesStep):
         return ((name, files.read(name)) for name in list_manifests(self.path, files))
 
     def needs_load_balancer(self, files: Files | None) -> bool:
-        return mentions_metallb(self.path, files)
+        return "metallb" in (self.namespace or "") or mentions_metallb(self.path, files)

@@ -9,14 +9,14 @@ from pydantic import Field
 
 from forge.plan.interfaces.files import Files
 from forge.spec.fields import RelativePath
-from forge.stack.apply import ManifestFilesStep, mentions_metallb
+from forge.stack.apply import NamespacedFilesStep, mentions_metallb
 from forge.stack.inputs import StepInput, Template
 from forge.stack.step import StepSources
 from forge.stack.template import Scope, render_file
 
 
 @final
-class TemplateManifestStep(ManifestFilesStep):
+class TemplateManifestStep(NamespacedFilesStep):
     """Renders a manifest file and applies it."""
 
     SHOWN = ("path",)
@@ -36,4 +36,4 @@ class TemplateManifestStep(ManifestFilesStep):
         yield self.path, render_file(self.path, scope, files)
 
     def needs_load_balancer(self, files: Files | None) -> bool:
-        return mentions_metallb(self.path, files)
+        return "metallb" in (self.namespace or "") or mentions_metallb(self.path, files)

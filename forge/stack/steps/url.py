@@ -8,13 +8,13 @@ from typing import Literal, final
 from pydantic import Field
 
 from forge.spec.fields import HttpsUrl, Sha256
-from forge.stack.apply import ManifestFilesStep
+from forge.stack.apply import NamespacedFilesStep
 from forge.stack.step import StepSources
 from forge.stack.task import StepResult, StepTask
 
 
 @final
-class UrlStep(ManifestFilesStep):
+class UrlStep(NamespacedFilesStep):
     """Downloads a manifest, compares its checksum and applies it."""
 
     SHOWN = ("url",)

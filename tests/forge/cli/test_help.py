@@ -59,7 +59,8 @@ def test_the_last_flag_wins_over_the_variable(line, written, tmp_path, monkeypat
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("FORGE_CONFIG", "variable")
     assert run(line.split()) == 0
-    assert [path.name for path in tmp_path.iterdir()] == [written]
+    assert {path.name for path in tmp_path.iterdir()} == {written, "forge.schema.json"}
+    assert (tmp_path / written).read_text().startswith("# yaml-language-server: $schema=forge.schema.json\n")
 
 
 def test_init_includes_all_that_the_flags_choose(tmp_path, monkeypatch) -> None:

@@ -126,6 +126,9 @@ class FakeHost:
     def check_refusals(self) -> ProbeResult:
         return ProbeResult(ok=True, detail="not tried")
 
+    def uses_nftables(self) -> bool:
+        return False
+
     def has_selinux(self) -> bool:
         return False
 

@@ -103,8 +103,8 @@ spec:
       description: every step there is
       after: []
       steps:
-        - {type: url, images: [], patches: [], url: "https://x/{{ cluster.properties.region }}", sha256: "@SHA@", retries: 2, timeout: 1m, when: "{{ cluster.name }} == east"}
-        - {type: manifest, path: .forge/a.yaml, images: [], patches: [], ignoreDifferences: [{group: apps, kind: Deployment, namespace: n, name: d, jsonPointers: [/spec/replicas]}]}
+        - {type: url, namespace: web, images: [], patches: [], url: "https://x/{{ cluster.properties.region }}", sha256: "@SHA@", retries: 2, timeout: 1m, when: "{{ cluster.name }} == east"}
+        - {type: manifest, namespace: web, path: .forge/a.yaml, images: [], patches: [], ignoreDifferences: [{group: apps, kind: Deployment, namespace: n, name: d, jsonPointers: [/spec/replicas]}]}
         - type: kustomize
           path: .forge/k
           images: [{name: a, newName: b, newTag: c, digest: "sha256:@SHA@"}]
@@ -123,13 +123,14 @@ spec:
         - {type: metallb-auto-pool, name: pool}
         - {type: core-dns-forward, zone: lab.test, upstreams: ["10.0.0.2:53"]}
         - {type: capture, resource: svc/d, namespace: n, jsonpath: "{.spec.clusterIP}", key: ip, secret: true, timeout: 30s, interval: 1s}
-        - {type: template-manifest, path: .forge/t.yaml, images: [], patches: []}
+        - {type: template-manifest, namespace: web, path: .forge/t.yaml, images: [], patches: []}
         - {type: template-file, source: .forge/t, target: .forge/o}
         - {type: configmap, name: c, labels: {a: b}, annotations: {a: b c}, namespace: n, data: {k: "{{ network.pool }}"}, files: {f: .forge/f}}
         - {type: secret, name: s, labels: {a: b}, annotations: {a: b c}, namespace: n, secretType: Opaque, overwrite: true, data: {k: v}, files: {f: .forge/f}, secrets: {key: key}}
         - {type: kubeconfig, serviceAccount: sa, namespace: n, target: .forge/kubeconfig, context: c, address: host, lifetime: 1d}
         - {type: delete, resource: pod/x, namespace: n}
         - {type: delete, path: .forge/a.yaml}
+        - {type: namespace, name: web, labels: {a: b}, annotations: {a: b}}
         - {type: http-wait, url: "http://{{ services.web.address }}/", status: 204, contains: ok, ca: .forge/ca.crt, timeout: 1m, interval: 2s}
 """.replace("@SHA@", "0" * 64)  # fmt: skip
 
@@ -171,8 +172,8 @@ def _unset(shape: BaseModel) -> set[str]:
     return set(type(shape).model_fields) - shape.model_fields_set
 
 
-def test_all_nineteen_step_types_are_read(environment: Environment) -> None:
-    assert len({step.type for step in environment.spec.stacks["all"].steps}) == 19
+def test_all_twenty_step_types_are_read(environment: Environment) -> None:
+    assert len({step.type for step in environment.spec.stacks["all"].steps}) == 20
 
 
 def test_values_match_the_config(environment: Environment) -> None:

@@ -24,6 +24,7 @@ NEEDS = {
     "template-manifest": ["path"],
     "template-file": ["source", "target"],
     "configmap": ["name"],
+    "namespace": ["name"],
     "secret": ["name"],
     "kubeconfig": ["serviceAccount", "namespace", "target"],
     "http-wait": ["url"],

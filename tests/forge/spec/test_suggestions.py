@@ -29,6 +29,7 @@ def test_known_keys_are_found_through_lists_mappings_and_step_types() -> None:
         "awaitReady",
         "ignoreDifferences",
         "images",
+        "namespace",
         "patches",
         "path",
         "retries",
@@ -47,6 +48,6 @@ def test_descriptions_are_those_of_the_models() -> None:
     assert description_at(("spec", "services", 0, "nope")) == ""
 
 
-def test_there_are_nineteen_step_types() -> None:
-    assert len(step_types()) == 19
+def test_there_are_twenty_step_types() -> None:
+    assert len(step_types()) == 20
     assert {"url", "for-each", "http-wait"} <= set(step_types())

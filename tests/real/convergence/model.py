@@ -42,6 +42,7 @@ FIELDS = {
         "plainHttp": (None, True),
         "skipCrds": (None, True),
     },
+    "namespace": {"name": ("LAB-x",)},
     "configmap": DATA,
     "secret": {
         **DATA,
@@ -93,16 +94,17 @@ FIELDS = {
 """The choices for each field of each step type. None leaves the field out."""
 CARRIERS = ("manifest", "template-manifest", "kustomize", "url", "helm")
 IGNORING = (None, [{"jsonPointers": ["/data/i"]}], [{"kind": "ConfigMap", "jsonPointers": ["/*/i", "/spec"]}])
-for _kind in (*CARRIERS, "configmap", "secret", "deployment", "service", "metallb-auto-pool"):
+for _kind in (*CARRIERS, "namespace", "configmap", "secret", "deployment", "service", "metallb-auto-pool"):
     FIELDS[_kind] = FIELDS[_kind] | {"ignoreDifferences": IGNORING}
 NOT_VARIED = {
     "exec": ("secrets", "stdin", "nodes", "unless", "undo", "capture", "secret", "reads", "writes"),
     "capture": ("secret",),
     "wait": ("selector",),
-    **dict.fromkeys(("manifest", "template-manifest", "kustomize", "url"), ("images", "patches")),
-    **dict.fromkeys(("configmap", "secret", "deployment", "service"), ("labels", "annotations")),
+    "kustomize": ("images", "patches"),
+    **dict.fromkeys(("manifest", "template-manifest", "url"), ("images", "patches", "namespace")),
+    **dict.fromkeys(("namespace", "configmap", "secret", "deployment", "service"), ("labels", "annotations")),
 }
-"""Fields that test_exec.py, test_kustomized.py, test_late_cluster.py and test_hub_spoke_kind.py cover instead."""
+"""Fields that test_exec.py, test_kustomized.py, test_namespace.py and the labs' tests cover instead."""
 PROPERTIES = {"few": ["d"], "many": ["d", "e"]}
 
 

@@ -104,7 +104,7 @@ class KindClusters:
         metadata = target.metadata
         if metadata is None or metadata.made:
             return None
-        return target.as_broken(metadata.owner, "its creation was interrupted")
+        return target.as_broken(metadata.owner, "its creation did not finish")
 
     def create(
         self,

@@ -1,12 +1,15 @@
 """`images` and `patches`, with the real `kubectl kustomize`."""
 
 import json
+import posixpath
 
 import pytest
 
-from forge.errors import OperationFailed
+from forge.errors import ForgeError, OperationFailed
+from forge.host.files import LabFiles
 from forge.spec.kustomize import ImageOverride
 from forge.spec.redaction.values import without_secrets
+from forge.stack.objects.kustomization_files import read_kustomization
 from forge.stack.objects.kustomized import images_in, unused_images
 from tests.forge.spec.reading import problems
 
@@ -146,3 +149,38 @@ def test_the_images_to_choose_from_are_found_at_any_depth():
 )
 def test_an_entry_must_say_what_to_do(fields):
     assert [one.code for one in problems(f"  stacks: {{s: {{steps: [{step(**fields)}]}}}}\n")] == ["FG0105"]
+
+
+@needs_kubectl
+@pytest.mark.parametrize("images", [[], IMAGES])
+def test_a_file_outside_the_kustomization_is_loaded_and_hashed(fake, images):
+    lab, cluster = fake
+    generator = "{name: app, files: [text=../shared/text], options: {disableNameSuffixHash: true}}"
+    lab.write("config/kustomization.yaml", f"configMapGenerator: [{generator}]")
+    fingerprints = set()
+    for text in ("one", "two"):
+        lab.write("shared/text", text)
+        (applied,) = lab.run(step(type="kustomize", path="config", images=images))
+        fingerprints.add(applied.fingerprint)
+        assert cluster.objects["v1", "ConfigMap", "default", "app"]["data"] == {"text": text}
+    assert len(fingerprints) == 2
+
+
+@needs_kubectl
+def test_a_file_outside_the_labs_root_is_not_loaded(fake):
+    lab, cluster = fake
+    (lab.folder / "private").write_text("canary")
+    lab.write("config/kustomization.yaml", "configMapGenerator: [{name: app, files: [../../private]}]")
+    with pytest.raises(ForgeError, match="private"):
+        lab.run(step(type="kustomize", path="config"))
+    assert cluster.inventory() == set()
+
+
+def test_a_downloaded_chart_is_no_input_but_a_local_one_is(tmp_path):
+    charts = "[{name: far, repo: 'https://charts.test', version: 1.0.0}, {name: near}]"
+    (tmp_path / "kustomization.yaml").write_text(f"helmCharts: {charts}")
+    for folder in ("far-1.0.0/far", "near"):
+        (tmp_path / "charts" / folder).mkdir(parents=True)
+        (tmp_path / "charts" / folder / "Chart.yaml").touch()
+    found = read_kustomization(".", LabFiles(tmp_path, tmp_path / ".forge"))
+    assert sorted(map(posixpath.normpath, found.files)) == ["charts/near/Chart.yaml", "kustomization.yaml"]

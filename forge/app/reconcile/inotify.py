@@ -1,0 +1,27 @@
+"""Warn before KIND nodes start if the kernel's inotify limit looks too low for them."""
+
+from __future__ import annotations
+
+from forge.app.reconcile.prepare import PreparedPlan
+from forge.host.system import machine
+from forge.plan.clusters.kind_config import kind_nodes
+from forge.plan.reports.doctor import HostFacts, HostRequirements, Severity, inotify_finding
+from forge.plan.resources import Driver
+
+
+def inotify_warning(prepared: PreparedPlan) -> str:
+    """Return the warning with its `sysctl` command, or "". The need is an estimate, so it stops nothing."""
+    clusters = prepared.desired_state.clusters
+    planned = [clusters[a.change.key] for a in prepared.plan.actions if a.change.key in clusters]
+    if not any(cluster.driver is Driver.KIND for cluster in planned):
+        return ""
+    facts = HostFacts(machine.system(), inotify_instances=machine.sysctl("fs.inotify.max_user_instances"))
+    needs = HostRequirements(
+        prepared.plan.runtime, 0, nodes=kind_nodes(prepared.desired_state.spec.spec.clusters)
+    )
+    finding = inotify_finding(facts, needs)
+    if finding.severity is Severity.OK or prepared.host.other_machine():
+        return ""
+    return (
+        f'inotify allows {finding.found}, so pods may crash with "too many open files"; run `{finding.fix}`'
+    )
