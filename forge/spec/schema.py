@@ -38,10 +38,15 @@ _LISTS = {
     "additionalProperties": {
         "anyOf": [
             {"type": "array"},
-            {"type": "object", "properties": {"count": {}}, "required": ["count"], "maxProperties": 1},
+            {
+                "type": "object",
+                "properties": {"count": {"description": "The list is the numbers from 1 to this one."}},
+                "required": ["count"],
+                "maxProperties": 1,
+            },
         ]
     },
-    "description": "Lists by name, for `repeat` and for `{{ lists.NAME }}`. `{count: N}` is 1 to N.",
+    "description": "Lists by name, for `repeat` and for `{{ lists.NAME }}`.",
 }
 _ENTRY_KEYS = {
     "repeat": {
