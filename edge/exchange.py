@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from edge.money import spending_refusal
 from edge.money.tokens.token_usage import UsageReader
 from edge.request_state import Attempt, NextUpstream, RequestState
 from edge.routing.overlay_store import OverlayStore
@@ -207,11 +208,14 @@ class Exchange(RequestState):
         If several candidates were skipped, the refusal with the shortest Retry-After applies.
         """
         self.skip_candidate(cause)
+        return self.refuse(self._note_spending_stop(refusal))
+
+    def _note_spending_stop(self, refusal: LocalFault) -> LocalFault:
         earlier = self.spending_stop
         if earlier is not None and (earlier.retry_after_s or 0) < (refusal.retry_after_s or 0):
             refusal = earlier
         self.spending_stop = refusal
-        return self.refuse(refusal)
+        return refusal
 
     def outlive_client(self, is_unanswered: bool = False) -> bool:
         """Return whether to keep reading the upstream's answer although the client has left.
@@ -246,12 +250,20 @@ class Exchange(RequestState):
         Its server is silent, but may only be slow. So the request stays open, and its report is booked if one
         comes. A paid API's request keeps everything.
         """
-        if self.is_abandoned and not self.is_written_off and not self.is_external:
+        if self.is_abandoned and not self.is_written_off and not self._is_at_paid_api():
             self.is_written_off = self.met_silence = True
             self._end_attempt()
             for on_write_off in self._chain.write_off:
                 on_write_off(self)
         return self.is_abandoned
+
+    def _is_at_paid_api(self) -> bool:
+        """Return whether the upstream is external, a known vendor, or has TLS, a key and a price above 0."""
+        usage, upstream = self.usage, self.upstream
+        if self.is_external or usage is None or not usage.is_priced_upstream:
+            return self.is_external
+        has_tls_and_key = upstream is not None and upstream.tls is not None and self.upstream_key is not None
+        return usage.is_known_vendor or (has_tls_and_key and not usage.is_free_upstream)
 
     def has_alternative(self) -> bool:
         return self.finds_alternative is not None and self.finds_alternative(self)
@@ -382,6 +394,14 @@ class Exchange(RequestState):
     def says_unsent(self, reply: Reply) -> bool:
         """Return whether a trusted provider gateway reports that the request never reached its backend."""
         return self.trusts_unsent and reply.get(b"x-ai-provider-unsent") == b"1"
+
+    def says_capped(self, reply: Reply) -> bool:
+        """Return whether a provider gateway has refused at a cap, and keep its error for the client."""
+        value = reply.get(spending_refusal.HEADER)
+        refusal = None if value is None else spending_refusal.read_refusal(value)
+        if refusal is not None:
+            self._note_spending_stop(refusal)
+        return refusal is not None
 
     def cluster_limit(self) -> int:
         return self.max_clusters

@@ -51,7 +51,7 @@ from edge.server.lifecycle import Server, reload_certificates
 from edge.server.overload import raise_descriptor_limit
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.span_export import export_spans
-from edge.server.usage_saver import published_prices
+from edge.server.usage_saver import UsageLost, published_prices, require_books
 from edge.shared_memory import SharedMemory
 from edge.telemetry.log_writer import LogWriter
 from edge.telemetry.metrics import EdgeMetrics
@@ -105,6 +105,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stderr.write("".join(f"praxis-edge: {problem}\n" for problem in rejected.problems))
     except (KeysUnchanged, UsageFileError) as error:
         sys.stderr.write(f"praxis-edge: {error}\n")
+    except UsageLost:
+        pass  # the log has the totals
     return 1
 
 
@@ -150,6 +152,7 @@ def _report_valid(config: RuntimeConfig) -> int:
 def _serve(
     file: Path, config: RuntimeConfig, process: ProcessContext, log_writer: LogWriter, ids: RequestIdGenerator
 ) -> int:
+    require_books(config)
     logs.configure(log_writer, config.loaded.gateway.runtime.log_level)
     log.info("starting", extra={"version": version(), "build": BUILD})
     if why := why_interpreted():
@@ -207,16 +210,22 @@ def _supervise(
         log_writer.restart(raw_stdout())
         process.metrics.access_dropped.cell().value = 0
         logs.configure(log_writer, level).addFilter(_add_pid)
-        if error := _run_server(file, start.config, process, log_writer, start):
+        try:
+            error = _run_server(file, start.config, process, log_writer, start)
+        except UsageLost:
+            sys.exit(1)
+        if error:
             raise error
 
     async def run() -> OSError | None:
         async with asyncio.TaskGroup() as group:
             writing = group.create_task(log_writer.run())
-            error = await Supervisor(
-                config, process, shared, partial(_rebuild, file, process), run_worker, relay
-            ).run()
+            rebuild = partial(_rebuild, file, process)
+            supervisor = Supervisor(config, process, shared, rebuild, run_worker, relay)
+            error = await supervisor.run()
             writing.cancel()
+        if supervisor.has_failed:
+            raise UsageLost
         return error
 
     relay = LogRelay(raw_stdout())
@@ -253,7 +262,10 @@ async def _run(
     log_writer: LogWriter,
     worker: WorkerStart | None,
 ) -> OSError | None:
-    """Serve until stopped, alone or as a *worker*. Return the error if an address cannot be bound."""
+    """Serve until stopped, alone or as a *worker*. Return the error if an address cannot be bound.
+
+    Raises UsageLost if the last save of usage has failed.
+    """
     stop, drained = asyncio.Event(), asyncio.Event()
     async with Engine() as engine, AsyncExitStack() as stack:
         server = Server(engine, process)
@@ -320,6 +332,8 @@ async def _run(
             await exporting
             for task in tasks:
                 task.cancel()
+    if server.has_lost_usage:
+        raise UsageLost
     return None
 
 

@@ -9,8 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from pydantic.alias_generators import to_camel
+
 from edge.chain import Chain
-from edge.config.warnings import idle_limits
+from edge.config.limit_mistakes import idle_budgets
+from edge.config.spending import Caps
 from edge.filters.grid_route.filter import GridRoute
 from edge.filters.quota.filter import Quota
 from edge.filters.usage.filter import Usage
@@ -21,25 +24,27 @@ from edge.routing.snapshot import Snapshot
 from edge.server.runtime_config import RuntimeConfig
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import Candidate
-from grid.contract.status import LimitReport, merge_limits
+from grid.contract.status import EdgeCap, LimitReport, merge_limits
 
 _UNSTOPPED = (
     "the budgets in usage count {model} at the cluster {cluster} but cannot stop it, since only quota.prices "
     "prices it: give it spending in usage.upstreams or usage.paid"
 )
 _UNPRICED = (
-    "the budgets in usage do not limit {model} at the cluster {cluster}, since that API has no price: "
-    "add the model to usage.paid, with prices of 0 if it is free"
+    "tenants with a budget cannot use {model} at the cluster {cluster}, since that API has no price: "
+    "add `spending: {{inputPrice: 0, outputPrice: 0}}` to its InferenceProvider, with its prices "
+    "unless it is free"
 )
 
 
 def limit_report(config: RuntimeConfig) -> LimitReport:
     """Report the models without a price, and the caps and budgets that cannot apply, for all listeners."""
     idle = []
-    for path, why in idle_limits(config.loaded.gateway):
+    has_declared_prices = any(usage.declared for usage in config.filters(Usage))
+    for path, why in () if has_declared_prices else idle_budgets(config.loaded.gateway):
         option = ".".join(map(str, path[4:]))  # what follows filter_chains[i].filters[j]
         idle.append(f"usage.{option} {why}")
-    reports = [LimitReport(idle_caps=tuple(idle))]
+    reports = [LimitReport(idle_caps=tuple(idle), caps=tuple(_own_caps(config)))]
     caps: set[tuple[str, str]] = set()
     matched: set[tuple[str, str]] = set()
     for chain in config.chains.values():
@@ -54,10 +59,10 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
             has_quota_price = any(quota.prices.of(candidate.name) for quota in quotas)
             if has_tenants and not (has_tariff or has_quota_price):
                 unpriced.append(candidate.name)
-            if not has_tariff and _passes_budgets(chain, quotas, candidate):
-                unstopped.append(_UNSTOPPED.format(model=candidate.name, cluster=candidate.cluster))
-            elif not has_tariff and _is_unpriced_api(chain, candidate):
+            if not has_tariff and _is_unpriced_api(chain, candidate):
                 unstopped.append(_UNPRICED.format(model=candidate.name, cluster=candidate.cluster))
+            elif not has_tariff and _passes_budgets(chain, quotas, candidate):
+                unstopped.append(_UNSTOPPED.format(model=candidate.name, cluster=candidate.cluster))
         for snapshot in _snapshots(chain):
             # A provider that is down has no candidate in the overlay. Its cap is still configured correctly,
             # and must not be reported as matching no route.
@@ -73,6 +78,21 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
         )
     reports.append(LimitReport(idle_caps=tuple(_describe(*cap) for cap in caps - matched)))
     return merge_limits(reports)
+
+
+def _own_caps(config: RuntimeConfig) -> Iterator[EdgeCap]:
+    """Yield the caps on upstreams in the options of a grid's edge, which bind no other edge."""
+    if config.loaded.gateway.topology is None:
+        return
+    for usage in config.filters(Usage):
+        for (cluster, model), tariff in usage.tariffs.items():
+            caps = tariff.spending if tariff.spending.has_cap else tariff.account_caps
+            if caps.has_cap:
+                prices = tariff.prices.rates(0, usage.wall()).text.model_dump(exclude_none=True)
+                stated = {f"{name}_price": usd for name, usd in prices.items()}
+                stated |= caps.model_dump(include=set(Caps.model_fields), exclude_none=True)
+                lines = ", ".join(f"{to_camel(name)}: {usd:.12g}" for name, usd in stated.items())
+                yield EdgeCap(model=model, cluster=cluster, spending=f"{{{lines}}}")
 
 
 def _snapshots(chain: Chain) -> Iterator[Snapshot]:
@@ -111,7 +131,7 @@ def _passes_budgets(chain: Chain, quotas: list[Quota], candidate: Candidate) -> 
 
 
 def _is_unpriced_api(chain: Chain, candidate: Candidate) -> bool:
-    """Return whether *candidate* is an external API whose bills would escape the tenants' budgets.
+    """Return whether *candidate* is an external API that tenants with a budget cannot use.
 
     Call this for a candidate without prices. The result is False if no budgets are set, or if its cluster is
     listed in `free_clusters`.

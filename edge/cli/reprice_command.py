@@ -12,10 +12,12 @@ from pydantic import ValidationError
 from edge.cli.output import print_text
 from edge.cli.reports import configured_usage_file
 from edge.cli.spend_store import StoreUnusable, configured_store, exchange
+from edge.clusters.topology import read_topologies
 from edge.config.load import load, load_partial
 from edge.config.problems import ConfigRejected
 from edge.config.store import StoreOptions
 from edge.filters.context import FilterConfigError
+from edge.filters.usage.declared import declared_tariffs
 from edge.filters.usage.options import Options, read_tariffs
 from edge.money.bill import involves_other_gateways, is_shared, last_prefix
 from edge.money.copies import withdraw_copy
@@ -169,6 +171,7 @@ def _usage_file(args: argparse.Namespace, config: Path) -> Path:
 def _configured_prices(config: Path) -> dict[Payee, PriceList]:
     loaded = load(config, os.environ)
     prices: dict[Payee, PriceList] = {}
+    generated = read_topologies(loaded, {}).upstreams().values()
     for chain in loaded.gateway.filter_chains:
         for entry in chain.filters:
             if entry.filter != "usage":
@@ -176,6 +179,7 @@ def _configured_prices(config: Path) -> dict[Payee, PriceList]:
             try:
                 options = Options.model_validate(entry.options, context=loaded.load_context)
                 tariffs = read_tariffs(options)
+                tariffs |= declared_tariffs(options, tariffs, generated)
             except (ValidationError, FilterConfigError):
                 raise UsageFileError(f"{config} has invalid prices: check it with -t") from None
             prices |= {tariff.payee: tariff.prices for tariff in tariffs.values()}

@@ -17,15 +17,15 @@ from edge.config import document, validate
 from edge.config.clusters import Cluster
 from edge.config.document import YamlDocument
 from edge.config.expand import LoadContext
+from edge.config.limit_mistakes import find_mistakes, idle_budgets, unused_accounts
 from edge.config.model import Gateway, Listener
 from edge.config.price_warnings import price_warnings
 from edge.config.problems import ConfigProblem, ConfigRejected, Path, did_you_mean
-from edge.config.short_billing import billing_warnings
+from edge.config.short_billing import unknown_prices
 from edge.config.short_expansion import expand_short_form
 from edge.config.short_form import ShortForm, conflicts, is_short_form
 from edge.config.validate import ValidationResult
 from edge.config.values import split_address
-from edge.config.warnings import find_warnings, idle_limits
 from grid.telemetry.binding import may_bind
 
 
@@ -130,43 +130,43 @@ def read_text(file: FilesystemPath) -> str:
 def parse_partial(file: str, text: str, load_context: LoadContext) -> LoadedConfig:
     """Parse the valid parts of *text* and collect its problems, like `load_partial`."""
     read = document.read(file, text)
-    warnings = find_warnings(read)
+    mistakes, warnings = find_mistakes(read)
     if is_short_form(read.value):
-        read, assumptions = _expand(read, load_context)
-        warnings += assumptions
+        read = _expand(read, load_context, mistakes)
     first = validate.validate_model(Gateway, read.value, read, load_context, placeholders=_PLACEHOLDERS)
     rest: ValidationResult[Any] = first
     if first.model is None:
         rest = validate.validate_model(
             _PartialGateway, read.value, read, load_context, placeholders=_PLACEHOLDERS
         )
-    problems = [*read.problems, *first.problems, *rest.problems]
+    problems = [*mistakes, *read.problems, *first.problems, *rest.problems]
     if rest.model is None:
         raise ConfigRejected(problems)
     loaded = LoadedConfig(rest.model, rest.document, load_context, rest.dropped)
     problems += [loaded.document.problem(path, why) for rule in RULES for path, why in rule(loaded.gateway)]
     problems += [loaded.document.problem(path, why) for path, why in _chains_exist(loaded)]
     problems += [loaded.document.problem(path, why) for path, why in _admin_is_private(loaded)]
-    warnings += tuple(loaded.document.problem(path, why) for path, why in idle_limits(loaded.gateway))
+    if loaded.gateway.topology is None:  # which may bring prices
+        warnings += tuple(loaded.document.problem(path, why) for path, why in idle_budgets(loaded.gateway))
     warnings += tuple(loaded.document.problem(path, why) for path, why in price_warnings(loaded.gateway))
     return replace(loaded, problems=tuple(dict.fromkeys(problems)), warnings=warnings)
 
 
-def _expand(read: YamlDocument, load_context: LoadContext) -> tuple[YamlDocument, tuple[ConfigProblem, ...]]:
-    """Expand a short-form file, and return the full document and its warnings.
+def _expand(read: YamlDocument, load_context: LoadContext, mistakes: Iterable[ConfigProblem]) -> YamlDocument:
+    """Expand a short-form file, and return the full document, whose paths are absolute.
 
-    Paths in the result are absolute. Raises ConfigRejected.
+    Raises ConfigRejected, which also lists the *mistakes* that were found before.
     """
     folder = load_context.folder.absolute()
     context = replace(load_context, folder=folder.resolve() if ".." in folder.parts else folder)
     found = validate.validate_model(ShortForm, read.value, read, context)
     problems = [*read.problems, *found.problems]
     if found.model is not None and not problems:
-        problems = [read.problem(path, why) for path, why in conflicts(found.model)]
+        errors = [*conflicts(found.model), *unknown_prices(found.model)]
+        problems = [read.problem(path, why) for path, why in errors]
     if found.model is None or problems:
-        raise ConfigRejected(problems)
-    warnings = tuple(read.problem(path, why) for path, why in billing_warnings(found.model))
-    return expand_short_form(found.model, read, context.folder), warnings
+        raise ConfigRejected([*mistakes, *problems])
+    return expand_short_form(found.model, read, context.folder)
 
 
 def _names_are_unique(gateway: Gateway) -> Iterator[tuple[Path, str]]:
@@ -275,4 +275,5 @@ RULES: tuple[Rule, ...] = (
     _filter_names_are_unique,
     _addresses_are_unique,
     _tls_names_the_server,
+    unused_accounts,
 )

@@ -1,12 +1,8 @@
-"""Decide which servers in a short-form configuration charge money, and warn where that is unclear.
+"""Decide which servers in a short-form configuration charge money.
 
-A server bills if it has `spending`, or if `genai-prices` knows its URL. Any other server with a key may be a
-paid relay or the operator's own, and its connection settings do not show which. Without budgets, its requests
-are recorded as unpriced.
-
-Budgets need an assumption, and a warning states it. A fallback is assumed to bill, since it is declared as a
-third party. So is an https server without `ca_file` whose model has a listed price: 0.6.0 limited those, and
-an upgrade must not lift a limit. The rest are assumed to be free.
+A server bills if it has `spending`, or if `genai-prices` knows its URL. Any other fallback or server with a
+key may be a paid relay or the operator's own, and its connection settings do not show which. Without budgets,
+its requests are recorded as unpriced. With budgets, the file must say.
 """
 
 from __future__ import annotations
@@ -20,9 +16,7 @@ from edge.config.problems import Path
 from edge.config.short_form import Fallback, Server, ShortForm
 from edge.config.short_upstreams import Plain, Sourced, Upstream
 from edge.config.spending import Billing, Spending
-from edge.config.vendors import find_listing, find_vendor, find_vendor_by_alias
-
-_ADVICE = "Add `spending: {input_price: 0, output_price: 0}` if it is free, or else the same with its prices"
+from edge.config.vendors import find_listing, unknown_deployment, vendor_id
 
 
 def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]:
@@ -31,7 +25,7 @@ def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]
     # The key's name tells two accounts at one vendor apart.
     key_name = upstream.server.api_key_env or PurePath(upstream.server.api_key_file or "").name
     for model, server in upstream.entries.items():
-        billing = _billing(server, upstream.models[model], has_budgets=has_budgets)
+        billing = _billing(server, has_budgets=has_budgets)
         if billing is None:
             continue
         spending = server.spending or Spending()
@@ -47,32 +41,47 @@ def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]
         for name, value in server.default_params.items():
             if name in COST_PARAMS or name in OUTPUT_LIMITS:
                 entry.setdefault("default_params", {})[name] = value
-        if not _is_asked_for_usage(upstream, model, billing, has_budgets=has_budgets):
+        if not _is_asked_for_usage(upstream, model, billing):
             entry["request_usage"] = False
-        if spending.input_price is None or spending.output_price is None:
-            entry["url"] = _api_url(server)
+        entry["url"] = _api_url(server)
+        if spending.needs_listing:
             entry["listed_as"] = _listed_names(server, upstream.models[model])
         yield Sourced(upstream.sources[model], entry)
 
 
-def billing_warnings(short: ShortForm) -> Iterator[tuple[Path, str]]:
-    """If there are budgets, yield a warning for each server whose prices the gateway has to guess."""
-    if not short.has_budgets:
-        return
+def unknown_prices(short: ShortForm) -> Iterator[tuple[Path, str]]:
+    """Yield an error for each server under a limit whose prices the gateway would have to guess."""
     for index, model in enumerate(short.models):
         for path, server in model.upstreams():
-            assumption = _assumption(server, model.name_at(server))
-            if assumption is not None:
-                host = parse_base_url(server.url).authority
-                yield ("models", index, *path), f"{host} has no spending, {assumption}. {_ADVICE}"
+            why = _why_unknown(short, server, model.name_at(server))
+            if why:
+                yield ("models", index, *path), why
 
 
-def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has_budgets: bool) -> bool:
+def _why_unknown(short: ShortForm, server: Server, model: str) -> str:
+    spending, url = server.spending or Spending(), parse_base_url(server.url)
+    account = short.accounts.get(spending.account or "")
+    if not (short.has_budgets or spending.has_cap or (account is not None and account.has_cap)):
+        return ""
+    if not spending.needs_listing:
+        return ""
+    vendor = vendor_id(_api_url(server))
+    if (vendor == "azure" or url.query) and spending.listed_as is None:
+        return unknown_deployment(_listed_names(server, model)[0])
+    if server.spending is None and not vendor and (server.has_key or isinstance(server, Fallback)):
+        return (
+            f"budgets cannot limit {url.authority}, because nothing says whether it bills. If it is free, "
+            "add `spending: {input_price: 0, output_price: 0}`, and otherwise the same with its prices in "
+            "USD per million tokens"
+        )
+    return ""
+
+
+def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing) -> bool:
     """Return whether the gateway asks this server to report token usage in streamed answers of *model*.
 
     It asks by adding `stream_options` to the request. An explicit `request_usage` decides. Otherwise it asks
-    if the server is known to accept the field, if the model has a price, or if budgets apply to a server that
-    is assumed to bill.
+    if the server is known to accept the field, or if the model has a price.
     """
     server = upstream.entries[model]
     if server.request_usage is not None:
@@ -83,71 +92,38 @@ def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has
         return False
     # A model bills for reasoning tokens that its stream does not show. An estimate from the visible text
     # would miss them, and spend could exceed a limit.
-    if server.spending is not None or has_budgets:
+    if billing == "priced":
         return True
     return find_listing(_api_url(server), _listed_names(server, upstream.models[model])) is not None
 
 
-def _billing(server: Server, model: str, *, has_budgets: bool) -> Billing | None:
+def _billing(server: Server, *, has_budgets: bool) -> Billing | None:
     """Return the `usage` filter's billing mode for a server, or None if the server is taken to be free.
 
     With `priced`, a missing price is an error. `if_listed` uses a price if `genai-prices` lists the model,
     and `unknown` leaves the requests unpriced. A server is taken to be free if it has no `spending`, no API
     key and no known vendor's URL.
     """
-    is_fallback = isinstance(server, Fallback)
     if server.spending is not None:
         return "priced"
-    if find_vendor(_api_url(server)) is not None:
-        # With budgets, a missing price is an error. It is only a warning for the kinds of server that an
-        # earlier release accepted without a price, so that their gateways still start after an upgrade.
-        has_always_needed_price = server.has_key and (is_fallback or not server.ca_file)
-        return "priced" if has_budgets and has_always_needed_price else "if_listed"
-    if find_vendor_by_alias(_api_url(server)) is not None:
-        return "if_listed"
-    if not server.has_key:
-        return None
-    return "if_listed" if has_budgets and _is_assumed_to_bill(server, model) else "unknown"
-
-
-def _is_assumed_to_bill(server: Server, model: str) -> bool:
-    """Return whether budgets assume that a server with a key and an unknown vendor bills for *model*."""
-    if isinstance(server, Fallback):
-        return True
-    if server.ca_file or not parse_base_url(server.url).is_tls:
-        return False
-    return find_listing(_api_url(server), _listed_names(server, model)) is not None
-
-
-def _assumption(server: Server, model: str) -> str | None:
-    """Return the warning text that says which price the budgets assume for *model* at *server*.
-
-    Return None if no assumption is needed.
-    """
-    billing = _billing(server, model, has_budgets=True)
-    if billing == "unknown":
-        return "so it is assumed to be free: its requests are unpriced, and budgets do not limit them"
-    if billing != "if_listed":
-        return None
-    url = _api_url(server)
-    listing = find_listing(url, _listed_names(server, model))
-    if listing is None:
-        return f"and {model!r} has no listed price: it is assumed to bill, but its requests use up no budget"
-    if find_vendor(url) is None and listing.provider is not find_vendor_by_alias(url):
-        return f"so it is assumed to bill {listing.vendor}'s prices for {listing.model}"
-    return None
+    if vendor_id(_api_url(server)):
+        return "priced" if has_budgets else "if_listed"
+    return "unknown" if server.has_key else None
 
 
 def _api_url(server: Server) -> str:
     url = parse_base_url(server.url)
-    return f"{'https' if url.is_tls else 'http'}://{url.authority}{url.path}"
+    return f"https://{url.authority}{url.path}" if url.is_tls else f"http://{url.address}{url.path}"
 
 
 def _listed_names(server: Server, model: str) -> list[str]:
     """Return the model names to look up in the price list.
 
-    An Azure deployment's name comes first, because it serves its own model whatever a request asks for.
+    Without `listed_as`, an Azure deployment's name comes first, because it serves its own model whatever a
+    request asks for.
     """
+    if server.spending is not None and server.spending.listed_as is not None:
+        return [server.spending.listed_as]
     url = parse_base_url(server.url)
     return [PurePath(url.path).name, model] if url.query else [model]
 

@@ -17,12 +17,13 @@ from edge.config.model import Admin, ListenerTls, Runtime
 from edge.config.params import DropParams, SetParams
 from edge.config.problems import Path, nearest
 from edge.config.proxy_url import ProxySetting
-from edge.config.spending import Budgets, Caps, Spending
+from edge.config.spending import Budgets, Caps, Spending, limits_anyone
 from edge.config.store import StoreOptions
 from edge.config.strict import StrictModel, rule
 from edge.config.values import AnyTenant, ModelName, Name, TenantName, VariableName, require_ip, split_address
 from grid.contract.inference import MAX_REQUEST_BYTES, STREAM_KEEPALIVE_S, TIMEOUT_S
 from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT
+from grid.contract.vendor_urls import missing_tls
 
 QUOTA_WINDOWS_S = {"tokens_per_minute": 60, "tokens_per_day": 86_400}
 BUDGETS = ("usd_per_day", "usd_per_month")
@@ -57,7 +58,8 @@ class Server(StrictModel):
     freeze_check: true ends its waiting requests once it has answered nothing for 30 s; false sends it no
         check. If unset, an `http://` server with a second server or a fallback only loses new requests then.
     spending: its prices, and the most that may be spent on it for this model. If unset, a URL that
-        `genai-prices` knows has the prices listed there.
+        `genai-prices` knows has the prices listed there. Under budgets, any other fallback or server with a
+        key needs it.
     set_params: top-level fields that replace the client's, except in requests that only count tokens. An
         output limit such as `max_tokens` is a ceiling, and is sent under the name that the request's API has.
     default_params: top-level fields that are added where the client sent none, or null. An output limit
@@ -107,6 +109,8 @@ class Server(StrictModel):
     @classmethod
     def _check_url(cls, url: str) -> str:
         parse_base_url(url)
+        if why := missing_tls(url):
+            raise ValueError(why)
         return url
 
     @property
@@ -173,8 +177,8 @@ class ShortForm(StrictModel):
     keys_file: the clients' hashed keys, which `praxis-edge key create` writes. Required unless `listen` is
         loopback or `jwt` is set.
     jwt: accept the tokens of an identity provider, beside any keys.
-    on_store_failure: while the `store` is down, `local` lets each gateway count tokens and USD on its own,
-        and `reject` responds with 503 where a limit applies.
+    on_store_failure: while the `store` is down, `local` lets each gateway count tokens on its own and spend
+        its share of the USD that were left. `reject` responds with 503 where a limit applies.
     allow_anonymous: serve any address without `keys_file` or `jwt`.
     tokens_per_minute, tokens_per_day: the input and output tokens that each tenant may use: a number, or
         numbers by tenant with a `default`. Null in that mapping is unlimited.
@@ -230,7 +234,8 @@ class ShortForm(StrictModel):
 
     @property
     def has_budgets(self) -> bool:
-        return bool(self.usd_per_day or self.usd_per_month)
+        """Whether any tenant has a budget."""
+        return limits_anyone(self.usd_per_day) or limits_anyone(self.usd_per_month)
 
     _require_ip = field_validator("listen")(require_ip)
 
@@ -241,7 +246,7 @@ class ShortForm(StrictModel):
     def _expand_limit(cls, given: object) -> object:
         if type(given) is int:
             return {"default": given}
-        if not isinstance(given, dict):
+        if given is not None and not isinstance(given, dict):
             raise ValueError("must be a whole number such as 1000000, or numbers by tenant")
         return given
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Annotated, Literal
 
 from pydantic import BeforeValidator, Field
 
 from edge.config.strict import StrictModel
-from edge.config.values import AnyTenant, Name
+from edge.config.values import AnyTenant, ModelName, Name
 
 Usd = Annotated[float, Field(ge=0, le=1e9, allow_inf_nan=False)]
 UsdPerMillion = Annotated[float, Field(ge=0, le=1e6, allow_inf_nan=False)]
@@ -72,9 +73,10 @@ class Spending(Caps):
     usd_per_day: the most that may be spent in a day; unlimited if unset.
     usd_per_month: the most that may be spent in a calendar month; unlimited if unset.
     account: the entry of `accounts` whose caps also count this spend.
-    read_after_hang_up: read the answer to its end after the client has left, to get its usage. Set it for
-        an API that bills the whole answer anyway. If false, only an answer that does not stream is awaited,
-        and only under a cap or budget.
+    listed_as: the model's name in `genai-prices`, if the server has another, as an Azure deployment does.
+    read_after_hang_up: whether to read a stream to its end after the client has left, to get its usage. If
+        unset, true at the vendors that are known to bill the whole answer. With true, a timeout also costs a
+        whole answer.
     """
 
     input_price: UsdPerMillion | None = None
@@ -83,7 +85,13 @@ class Spending(Caps):
     cache_write_price: UsdPerMillion | None = None
     long_cache_write_price: UsdPerMillion | None = None
     account: Name | None = None
-    read_after_hang_up: bool = False
+    listed_as: ModelName | None = None
+    read_after_hang_up: bool | None = None
+
+    @property
+    def needs_listing(self) -> bool:
+        """Whether the prices must be completed from `genai-prices`."""
+        return self.input_price is None or self.output_price is None
 
     @property
     def typed_prices(self) -> dict[str, float]:
@@ -93,6 +101,8 @@ class Spending(Caps):
 
 
 def _expand_budget(given: object) -> object:
+    if given is None:
+        return None
     if type(given) in (int, float):
         return {"default": given}
     if not isinstance(given, dict):
@@ -104,3 +114,8 @@ def _expand_budget(given: object) -> object:
 
 Budgets = Annotated[dict[AnyTenant, Usd | None] | None, BeforeValidator(_expand_budget)]
 """The type of a budget setting: USD by tenant, with a `default` entry for the other tenants."""
+
+
+def limits_anyone(budgets: Mapping[str, float | None] | None) -> bool:
+    """Return whether a budget setting has a number for any tenant."""
+    return any(usd is not None for usd in (budgets or {}).values())

@@ -22,6 +22,7 @@ routing:                    # edge, consumer: options of the grid_route filter
   spread: least_request
 config: {}                  # merged over the generated gateway configuration
 # Runs a StatefulSet, whose pods each keep their usage file and the shared keys in /var/lib/praxis.
+# A provider serves an API with a cap in `spending` only with this, and with one pod or `config.store`.
 persistence: {enabled: false, size: 1Gi, storageClass: ""}
 
 drainSeconds: 5             # a stopping pod fails readiness but still accepts requests for this long

@@ -31,6 +31,8 @@ HAS_ALTERNATIVE: Final = b"x-ai-routing-has-alternative"
 """The header that allows a provider gateway to end the request if its backend freezes."""
 FROZEN: Final = b"x-ai-provider-frozen"
 """The header on a provider gateway's 503 for a request that it has ended because its backend froze."""
+BILLS_WHOLE: Final = b"x-ai-provider-bills-whole"
+"""The header by which a provider gateway says that its backend bills a whole stream after a hang-up."""
 
 _API_HEADERS: Final = frozenset(name.encode() for name in API_HEADERS)
 

@@ -31,6 +31,7 @@ class Admission(Enum):
     WAIT_FOR_BUDGET = auto()  # only the tenant's own reservations fill its budget
     CAPPED = auto()
     UNSAVED = auto()  # the usage file cannot be written, or a required store is down
+    SHARE_SPENT = auto()  # the store is down, and this gateway has spent its share of what was left
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -123,6 +124,27 @@ class Spend(NamedTuple):
         return _left(caps.usd_per_month, self.month) <= 0
 
 
+@dataclass(frozen=True, slots=True)
+class Outage:
+    """What a usage file may spend while it cannot learn what the other gateways spend.
+
+    Attributes:
+        files: How many usage files share what was left; 0 if this one has never reached the store.
+        spent: What this file has spent since the outage began.
+    """
+
+    files: int
+    spent: Mapping[Scope, Spend]
+
+    def room(self, scope: Scope, caps: Caps, spend: Spend) -> float:
+        """Return the USD left of this file's share. *spend* is all that it knows of, including `spent`."""
+        if not self.files:
+            return 0.0 if caps.has_cap else math.inf
+        own, others = self.spent.get(scope, Spend()), self.files - 1
+        if_all_did_so = Spend(spend.day + others * own.day, spend.month + others * own.month)
+        return if_all_did_so.room(caps) / self.files
+
+
 def _left(cap: float | None, spent: float) -> float:
     """Return the USD left under *cap*; infinite without one."""
     return math.inf if cap is None else cap - spent - ROUNDING_USD
@@ -205,6 +227,7 @@ def decide(
     reservations: Iterable[Reservation],
     configured: Collection[Payee],
     today: str,
+    outage: Outage | None = None,
 ) -> tuple[dict[Claim, Admission], list[Reservation]]:
     """Decide for each paid request's claim, in the given order, whether it is admitted, waits or is refused.
 
@@ -224,7 +247,11 @@ def decide(
         if reached_caps(claim.caps, spend):
             verdicts[claim] = Admission.CAPPED
             continue
-        full = [scope for scope in claim.caps if _is_full(scope, claim, spend, held[scope], awaited)]
+        rooms = _rooms(claim, spend, outage)
+        if any(usd <= 0 for usd in rooms.values()):
+            verdicts[claim] = Admission.SHARE_SPENT
+            continue
+        full = [scope for scope in claim.caps if _is_full(scope, claim, rooms[scope], held[scope], awaited)]
         if not full:
             verdicts[claim] = Admission.ADMITTED
             for reservation in claim.running(today, claim.first_charge.usd):
@@ -244,11 +271,19 @@ def decide(
     return verdicts, added
 
 
+def _rooms(claim: Claim, spend: Mapping[Scope, Spend], outage: Outage | None) -> dict[Scope, float]:
+    """Return the USD that this gateway may still spend under each of the claim's caps."""
+    rooms = {}
+    for scope, caps in claim.caps.items():
+        spent = spend.get(scope, Spend())
+        rooms[scope] = spent.room(caps) if outage is None else outage.room(scope, caps, spent)
+    return rooms
+
+
 def _is_full(
-    scope: Scope, claim: Claim, spend: Mapping[Scope, Spend], held: list[Reservation], awaited: set[Scope]
+    scope: Scope, claim: Claim, room_usd: float, held: list[Reservation], awaited: set[Scope]
 ) -> bool:
     """Return whether the cap of *scope* has no room for *claim*, beside the reservations that are *held*."""
-    room_usd = spend.get(scope, Spend()).room(claim.caps[scope])
     if claim.must_fit:
         return claim.reserved_usd >= room_usd
     ahead = [each for each in held if each.since < claim.arrived_at]

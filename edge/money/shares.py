@@ -196,6 +196,8 @@ class Sharing:
         checks_upstreams: True to compare the upstreams' totals with the shares, and all totals if those
             differ.
         unnamed_changes: The value of `unnamed_changes` in the last transaction's result.
+        files: How many usage files the store has seen lately, or None if it is down.
+        has_counted_all: True if the store has been up long enough to have seen every file.
     """
 
     prefix: str
@@ -209,6 +211,8 @@ class Sharing:
     credited: Mapping[Item, float] = field(default_factory=dict)
     checks_upstreams: bool = False
     unnamed_changes: float = 0.0
+    files: int | None = 1
+    has_counted_all: bool = False
 
 
 class ShareTable:

@@ -21,6 +21,7 @@ from edge.money.copies import EarlierSpend, check_earlier_spend
 from edge.money.corrections.earlier_charges import break_down_month
 from edge.money.liveness_lock import LivenessLock
 from edge.money.month_totals import MonthTotals
+from edge.money.outage import OutageTable
 from edge.money.prices.tariffs import Payee, Scope
 from edge.money.runs import start_run
 from edge.money.shares import (
@@ -121,6 +122,7 @@ def commit(
     try:
         with writing(file) if connection is None else connection.transaction() as database:
             is_new_file |= connection is not None and connection.found_no_books
+            outage = None if sharing is None else OutageTable(database, sharing, batch.today)
             if is_first or is_new_file:
                 start_run(database, month, read_books(database, month, batch.payees))
                 if sharing is not None:
@@ -130,7 +132,7 @@ def commit(
             if sharing is not None:
                 receive(database, sharing, month)
             totals = MonthTotals(database, batch.today, None if sharing is None else sharing.prefix)
-            statement, ahead = _check_and_reserve(database, liveness_lock, batch, totals, sharing)
+            statement, ahead = _check_and_reserve(database, liveness_lock, batch, totals, sharing, outage)
             writer = secrets.token_hex(8) if connection is None else connection.name
             recorded = breakdowns.record(database, writer, batch.entries, ahead)
             if sharing is not None:
@@ -178,6 +180,7 @@ def _check_and_reserve(
     batch: Batch,
     totals: MonthTotals,
     sharing: Sharing | None,
+    outage: OutageTable | None,
 ) -> tuple[CommitResult, Entries]:
     """Decide which of the batch's paid requests may be sent, and save this process's reservations.
 
@@ -195,7 +198,10 @@ def _check_and_reserve(
                 remote += theirs
 
     statement = _read_statement(totals, batch, local, remote)
-    verdicts, added = decide(batch.claims, statement.spend, local + remote, batch.payees, batch.today)
+    if outage is not None:
+        outage.add(batch.entries)
+    share = outage.read(local) if outage is not None and batch.claims else None
+    verdicts, added = decide(batch.claims, statement.spend, local + remote, batch.payees, batch.today, share)
     if sharing is not None and sharing.refuses:
         verdicts = dict.fromkeys(batch.claims, Admission.UNSAVED)
         added = []
@@ -205,6 +211,8 @@ def _check_and_reserve(
         if verdict is Admission.ADMITTED:
             claim.charge_ahead(ahead, batch.today, claim.first_charge)
     book(database, ahead)
+    if outage is not None:
+        outage.add(ahead)
     own = batch.running + added
     if own:
         liveness_lock.announce()

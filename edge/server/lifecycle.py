@@ -27,6 +27,8 @@ from edge.server import overload
 from edge.server.health_report import HealthReport
 from edge.server.key_sync import KeySync
 from edge.server.lapsed_trust import retire_clients, retire_upstreams
+from edge.server.owner_keeper import OwnerKeeper
+from edge.server.quota_restore import restore_quotas
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.service import ChainService, OverloadState
 from edge.server.usage_saver import UsageSaver, restore_usage
@@ -73,6 +75,8 @@ class Server:
     _watch: asyncio.Task[None] | None = None
     _trust_checked_at: float = 0.0
     _usage_saver: UsageSaver = field(init=False)
+    _owner_keeper: OwnerKeeper = field(init=False)
+    _keeping_owners: asyncio.Task[None] | None = None
     _freeze_monitor: FreezeMonitor = field(init=False)
     _watching_freezes: asyncio.Task[None] | None = None
     _key_sync: KeySync = field(default_factory=KeySync)
@@ -80,6 +84,7 @@ class Server:
 
     def __post_init__(self) -> None:
         self._usage_saver = UsageSaver(self.process.wall, self.process.metrics)
+        self._owner_keeper = OwnerKeeper(self.process.wall)
 
     @property
     def _health_report(self) -> HealthReport:
@@ -90,6 +95,11 @@ class Server:
 
     def lacks_shared_state(self) -> bool:
         return self._usage_saver.lacks_shared_spend or self._key_sync.lacks_shared_keys(self.config)
+
+    @property
+    def has_lost_usage(self) -> bool:
+        """Whether the last save, at the stop, has failed."""
+        return self._usage_saver.has_lost_usage
 
     def _lacks_breaker(self) -> bool:
         """Return whether this is the short form, or a site that has no `circuit_breaker` filter."""
@@ -121,10 +131,13 @@ class Server:
         self._watching_freezes = self._group.create_task(self._freeze_monitor.run())
         if self.process.state.shared is None:  # otherwise the supervisor keeps the totals
             restore_usage(config, self.process.metrics.usage)
+            restore_quotas(config, self.process.wall())
         self._usage_saver.follow(config)
         self._usage_saver.await_shared_spend()
         self._key_sync.await_shared_keys(config, has_never_served=self._usage_saver.has_never_served)
         self._group.create_task(self._usage_saver.run())
+        self._owner_keeper.follow(config)
+        self._keeping_owners = self._group.create_task(self._owner_keeper.run())
         self._syncing_keys = self._group.create_task(self._key_sync.run(lambda: self.config or config))
         try:
             await self.apply(config)
@@ -158,6 +171,7 @@ class Server:
             self.inherited.popitem()[1].close()
         self._retire_chains(config)
         self._usage_saver.follow(config)
+        self._owner_keeper.follow(config)
         self._swap_clusters(config)
         self._freeze_monitor.follow(config.clusters)
         self.process.store.activate(config.store[1] if config.store else None, self._group)
@@ -204,6 +218,9 @@ class Server:
             await asyncio.wait(self._retiring)
         self.process.state.outbound.connector = None
         self._usage_saver.stop()
+        self._owner_keeper.stop()
+        if self._keeping_owners is not None:
+            await self._keeping_owners  # which needs the store
         await self.process.store.stop()
         for task in (*self._checks.values(), self._watch, self._watching_freezes, self._syncing_keys):
             if task is not None:

@@ -7,6 +7,9 @@ A month has three keys, which start with `PREFIX:spend:MONTH:`.
 - `changes`: a sorted set of the shares' names in the order of their last change, so that a reader can resume.
 - `reserved`: a hash of each process's reservations and claims. They expire by the store's clock.
 
+The hash `PREFIX:spend:files` has the time at which each usage file was last seen. They share what is left of
+a limit while the store is down.
+
 A store that does not know a session's latest exchange was emptied or restored. It gets every share again, in
 a session with a new name, since a backup that is restored later has a high number under the old one.
 """
@@ -28,10 +31,10 @@ from edge.store.connection import StoreConnection, StoreFailure
 from edge.store.settings import StorePlan
 
 _PAGE: Final = 1000
-_LEASE_S: Final = 15
+LEASE_S: Final = 15
 _KEEP_S: Final = 35 * 86_400
 
-# ARGV: session, last answered exchange, cursor, process, its reservations, and a share on each line.
+# ARGV: session, last answered exchange, cursor, process, its reservations, a share on each line, its file.
 # A share is [item, writer, version, amount], and its name is [item, writer].
 _SCRIPT: Final = f"""
 local shares, changes, reserved = KEYS[1], KEYS[2], KEYS[3]
@@ -63,15 +66,24 @@ local now, others = tonumber(redis.call('TIME')[1]), {{}}
 local leases = redis.call('HGETALL', reserved)
 for i = 1, #leases, 2 do
   local renewed, held = string.match(leases[i + 1], '^(%d+) (.*)')
-  if leases[i] == ARGV[4] or math.abs(now - (renewed or 0)) > {_LEASE_S} then
+  if leases[i] == ARGV[4] or math.abs(now - (renewed or 0)) > {LEASE_S} then
     redis.call('HDEL', reserved, leases[i])
   else
     others[leases[i]] = held
   end
 end
 if ARGV[5] ~= '' then redis.call('HSET', reserved, ARGV[4], now .. ' ' .. ARGV[5]) end
+if ARGV[7] ~= '' then redis.call('HSET', KEYS[4], ARGV[7], now) end
+local seen, files = redis.call('HGETALL', KEYS[4]), 0
+for i = 1, #seen, 2 do
+  if math.abs(now - (tonumber(seen[i + 1]) or 0)) > {LEASE_S} then
+    redis.call('HDEL', KEYS[4], seen[i])
+  else
+    files = files + 1
+  end
+end
 for _, key in ipairs(KEYS) do redis.call('EXPIRE', key, {_KEEP_S}) end
-return cjson.encode({{cursor, news, others}})
+return cjson.encode({{cursor, news, others, files}})
 """
 
 _Held = list[tuple[Item, NonNegativeFloat, NonNegativeFloat]]
@@ -100,17 +112,21 @@ class SpendLink:
         has_rival: Becomes True when an exchange shows that another process is also asking to reserve money.
         needs_all: True if all of the usage file's spend records must be offered to the store, as at first or
             after the store lost its data.
+        files: How many usage files the store has seen in the last 15 s.
     """
 
-    def __init__(self, plan: StorePlan, month: str, process: int = 0) -> None:
+    def __init__(self, plan: StorePlan, month: str, process: int = 0, file_id: str = "") -> None:
         self.prefix = plan.settings.options.key_prefix
         self.received: list[Share | Breakdown] = []
         self.others: dict[int, list[Reservation]] = {}
         self.has_rival = False
         self.needs_all = True
         self._process = process
+        self.files = 0
+        self._file_id = file_id
         self._connection = StoreConnection(plan.settings)
         self._keys = [plan.key(f"spend:{month}:{name}") for name in ("shares", "changes", "reserved")]
+        self._keys.append(plan.key("spend:files"))
         self._session = secrets.token_hex(8)
         self._exchanges = 0
         self._cursor = 0
@@ -165,6 +181,7 @@ class SpendLink:
         command += self._session, self._exchanges, self._cursor, self._process, held
         page = list(islice(self._unsent.items(), _PAGE))
         command.append("\n".join([json.dumps(share) for _, share in page]))
+        command.append(self._file_id)
         (reply,) = await self._connection.execute([command])
         if reply is None:
             raise StoreFailure("write_refused", self._connection.refusal)
@@ -178,7 +195,7 @@ class SpendLink:
             self.needs_all = True
             self._is_refill = True
             return True
-        cursor, news, others = answer
+        cursor, news, others, self.files = answer
         self._exchanges += 1
         self._cursor = int(cursor)
         for name, _ in page:

@@ -20,7 +20,7 @@ from edge.money.copies import EarlierSpend
 from edge.money.prices.tariffs import Payee
 from edge.money.shares import Item, Share, Sharing
 from edge.money.transaction import Batch, CommitResult
-from edge.server.spend_link import SpendLink
+from edge.server.spend_link import LEASE_S, SpendLink
 from edge.store.client import Store
 from edge.store.connection import StoreFailure
 from edge.store.settings import StorePlan
@@ -41,16 +41,17 @@ class SpendSync:
         month: The month, such as `2027-01`.
     """
 
-    def __init__(self, store: Store, plan: StorePlan, month: str, process: int) -> None:
+    def __init__(self, store: Store, plan: StorePlan, month: str, process: int, file_id: str = "") -> None:
         self.plan = plan
         self.month = month
         self._store = store
-        self._link = SpendLink(plan, month, process)
+        self._link = SpendLink(plan, month, process, file_id)
         self._writer = secrets.token_hex(8)
         self._version = 0
         self._credited: dict[Item, float] = {}
         self._is_up = True
         self._has_checked_all = False
+        self._up_since = time.monotonic()
         self._refresh_at = 0.0
         self._check_at = 0.0
         self._checked_payees: dict[Payee, str] = {}
@@ -111,6 +112,8 @@ class SpendSync:
             credited=self._credited,
             checks_upstreams=checks_upstreams,
             unnamed_changes=self._unnamed_changes,
+            files=self._link.files if self._is_up else None,
+            has_counted_all=now - self._up_since > LEASE_S,
         )
 
     def after(self, batch: Batch, statement: CommitResult | None) -> None:
@@ -192,5 +195,7 @@ class SpendSync:
         else:
             self._store.note_failure(self, None)
             self._store.note_write()
+            if not self._is_up or self._link.needs_all:
+                self._up_since = time.monotonic()
             self._is_up = True
         self._refresh_at = time.monotonic() + _REFRESH_S

@@ -7,19 +7,23 @@ import calendar
 import logging
 import os
 import random
+import socket
 import time
+from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
+from hashlib import sha256
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from edge.config.short_expansion import ExpandedDocument
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.journal import Journal
 from edge.money.caps import Admission
 from edge.money.liveness_lock import LivenessLock
 from edge.money.periods import month_before
 from edge.money.storage.connection import UsageConnection
-from edge.money.storage.usage_file import UsageFileError, read_totals
+from edge.money.storage.usage_file import Amounts, UsageFileError, is_writable, read_totals
 from edge.money.transaction import CommitResult, commit
 from edge.money.usage_ledger import UsageLedger
 from edge.server.first_sync import FirstSync
@@ -38,6 +42,10 @@ _SAVE_INTERVAL_S = 1.0
 # A request may wait for money that another process has reserved. Nothing signals the end of that process's
 # request, so the saver polls at this interval.
 _WAITING_INTERVAL_S = 0.1
+
+
+class UsageLost(Exception):
+    """The last save, at the stop, has failed. The totals have been logged."""
 
 
 class UsageSaver:
@@ -64,6 +72,7 @@ class UsageSaver:
         self._failing: set[Path] = set()
         self._logged: set[str] = set()
         self._is_stopped = False
+        self.has_lost_usage = False
         self._is_due = asyncio.Event()
 
     def follow(self, config: RuntimeConfig) -> None:
@@ -76,9 +85,11 @@ class UsageSaver:
         for usage in config.filters(Usage):
             if usage.options.on_store_failure == "reject":
                 self._needing_store.add(usage.journal)
-            self._metrics.account.admit(usage.options.accounts)
+            self._metrics.account.admit(
+                [*usage.options.accounts, *(each.account for each in usage.declared.values() if each.account)]
+            )
             usage.journal.save_soon = self._is_due.set
-            usage.journal.tariffs += usage.tariffs.values()
+            usage.journal.tariffs += usage.all_tariffs()
             if usage.journal not in self._journals:
                 self._journals.append(usage.journal)
 
@@ -145,11 +156,33 @@ class UsageSaver:
                 if journal.file is not None and (journal.needs_file or is_behind):
                     await self._save(journal, journal.file)
             if is_last:
+                self._report_unsaved()
                 return
             has_waiting = any(journal.has_waiting for journal in self._journals)
             with suppress(TimeoutError):
                 async with asyncio.timeout(_WAITING_INTERVAL_S if has_waiting else _SAVE_INTERVAL_S):
                     await self._is_due.wait()
+
+    def _report_unsaved(self) -> None:
+        """Log the totals that the last save has failed to write, so that they can be booked by hand."""
+        for journal in self._journals:
+            if journal.file not in self._failing:
+                continue
+            totals: dict[tuple[str, str], Amounts] = defaultdict(Amounts)
+            for row, amounts in journal.unsaved.items():
+                totals[row.day, row.model].add(amounts)
+            for (day, model), lost in totals.items():
+                self.has_lost_usage = True
+                fields = {
+                    "file": str(journal.file),
+                    "model": model,
+                    "count": lost.requests,
+                    "tokens_in": lost.input_tokens,
+                    "tokens_out": lost.output_tokens,
+                    "note": f"{day} lacks {lost.usd:.6f} USD: add them to that day's total with "
+                    f"`praxis-edge reprice {day} {model} --usd TOTAL`",
+                }
+                log.error("usage was lost", extra=fields)
 
     def stop(self) -> None:
         self._is_stopped = True
@@ -182,7 +215,9 @@ class UsageSaver:
                 log.warning("usage is not being saved", extra={"file": str(file), "reason": str(error)})
         else:
             self._started.add(journal)
-            self._failing.discard(file)
+            if file in self._failing:
+                self._failing.remove(file)
+                log.info("usage is being saved again", extra={"file": str(file)})
             self._reporter.warn_of_lost_spend(journal, statement, has_store=sync is not None)
             journal.on_saved(statement)
             if journal in self._first_syncs and sync is not None and sync.is_up:
@@ -225,10 +260,40 @@ class UsageSaver:
         from edge.server.spend_sync import SpendSync  # imports redis-py, which is slow
 
         self._started.discard(journal)
-        self._syncs[journal] = SpendSync(*self._store, month, self._presences[journal].id)
+        self._syncs[journal] = SpendSync(*self._store, month, self._presences[journal].id, _identity(file))
         last_month = share_past_month(file, self._store[1], month_before(month))
         self._last_months[journal] = self._group.create_task(last_month)
         return self._syncs[journal]
+
+
+def _identity(file: Path) -> str:
+    """Return the name under which the store counts a usage file: the same in all its processes on a machine.
+
+    It is not kept in the file, because a copy is another file.
+    """
+    place: list[object] = [socket.gethostname(), os.path.realpath(file)]
+    with suppress(OSError):  # containers may have one host name and path, and cloned machines one disk
+        folder = file.parent.stat()
+        place += folder.st_dev, folder.st_ino
+        place.append(Path("/proc/sys/kernel/random/boot_id").read_text())
+    return sha256(ascii(place).encode()).hexdigest()[:16]
+
+
+def require_books(config: RuntimeConfig) -> None:
+    """Raise UsageFileError if a gateway with prices cannot write its usage file. Blocks.
+
+    This is only for the start. `-t` may run on another machine, and a reload may have to revoke a key.
+    """
+    is_short = isinstance(config.loaded.document, ExpandedDocument)
+    option = "usage_file" if is_short else "file"
+    where = "" if is_short else " in the usage filter (usage_file in the short form)"
+    for usage in config.filters(Usage):
+        file = usage.journal.file
+        if file is not None and usage.needs_books() and not is_writable(file):
+            raise UsageFileError(
+                f"{file} cannot be written, so what is spent would be lost: make it and its directory "
+                f"writable, or name another{where}, as in `{option}: /var/lib/praxis/usage.db`"
+            )
 
 
 def restore_usage(config: RuntimeConfig, ledger: UsageLedger) -> None:

@@ -23,3 +23,4 @@ class JwtRefusal(StrEnum):
     TENANT_AMBIGUOUS = auto()
     TENANT_NOT_MAPPED = auto()
     CLAIM_NOT_MET = auto()
+    EMAIL_UNVERIFIED = auto()

@@ -48,6 +48,7 @@ class Forwarder(UpstreamRequest):
         "_connector",
         "_dial",
         "_endpoint",
+        "_ends_at",
         "_key_mask",
         "_max_attempts",
         "_max_response_bytes",
@@ -73,6 +74,7 @@ class Forwarder(UpstreamRequest):
         self._connector = connector
         self._cluster = cluster
         self._started_at = wheel.now
+        self._ends_at: float | None = None  # see `go_on_alone`
         self._endpoint: Endpoint | None = None
         self._upstream: UpstreamConnection | None = None
         self._dial: asyncio.Task[None] | None = None
@@ -213,11 +215,21 @@ class Forwarder(UpstreamRequest):
 
     def on_timeout(self) -> None:
         """Fail with the total, idle or first-byte timeout."""
-        total_s = self._cluster.timeouts.total_s
-        if total_s is not None and self._wheel.now >= self._started_at + total_s:
+        deadline = self._deadline()
+        if deadline is not None and self._wheel.now >= deadline:
             self._fail(Cause.TOTAL_TIMEOUT)
         else:
             self._fail(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
+
+    def go_on_alone(self) -> None:
+        """Limit the rest of a request whose client has left to the cluster's first-byte timeout."""
+        self._ends_at = self._wheel.now + self._cluster.timeouts.first_byte_s
+
+    def _deadline(self) -> float | None:
+        total_s, ends_at = self._cluster.timeouts.total_s, self._ends_at
+        if total_s is None:
+            return ends_at
+        return self._started_at + total_s if ends_at is None else min(ends_at, self._started_at + total_s)
 
     def on_silence(self, is_frozen: bool, ends_requests: bool) -> None:
         """At a frozen server, write off an abandoned request, or end one whose retry could go elsewhere."""
@@ -328,9 +340,9 @@ class Forwarder(UpstreamRequest):
         self._arm(upstream, cluster.timeouts.first_byte_s)
 
     def _arm(self, upstream: UpstreamConnection, in_s: float) -> None:
-        wheel, total_s = self._wheel, self._cluster.timeouts.total_s
-        if total_s is not None:
-            in_s = min(in_s, self._started_at + total_s - wheel.now)
+        wheel, deadline = self._wheel, self._deadline()
+        if deadline is not None:
+            in_s = min(in_s, deadline - wheel.now)
         wheel.arm(upstream, in_s)
 
     def _next(self, cause: Cause) -> None:
@@ -371,13 +383,15 @@ class Forwarder(UpstreamRequest):
         handler, endpoint = self._writer.handler, self._name()
         handler.is_forwarded = False
         self._response_bytes = 0
-        if reply.get(b"x-ai-provider-full") != b"1":
+        is_capped = handler.says_capped(reply)
+        if not is_capped and reply.get(b"x-ai-provider-full") != b"1":
             self._end_upstream(ok=None)
             cause = Cause.UNSENT if reply.status == 503 else Cause.REJECTED
             self._give_up(cause, is_limited=reply.status == 429)
             return
         self._end_refused(reader)
-        self._start_over(handler.on_unsent(RemoteFault(Cause.BUSY, unsent=True, endpoint=endpoint)))
+        cause = Cause.SPENDING_CAP if is_capped else Cause.BUSY
+        self._start_over(handler.on_unsent(RemoteFault(cause, unsent=True, endpoint=endpoint)))
 
     def _end_refused(self, reader: ResponseParser) -> None:
         """End an upstream attempt whose response, such as a refusal by a full server, is not forwarded.

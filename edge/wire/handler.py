@@ -158,6 +158,10 @@ class Handler:
         """Return whether *reply* is a trusted provider gateway's report that no backend got the request."""
         raise NotImplementedError
 
+    def says_capped(self, reply: Reply) -> bool:  # noqa: ARG002
+        """Return whether a reply that `says_unsent` is a refusal at a spending cap."""
+        return False
+
     def holds(self, reply: Reply) -> bool:
         """Return whether to delay the response head until the start of the body can be inspected too."""
         raise NotImplementedError

@@ -160,6 +160,7 @@ class ResponseWriter:
         self._keep_alive = False
         if self._forwarder is not None:
             if end is not End.DRAINED and self.handler.outlive_client(self._forwarder.is_unanswered()):
+                self._forwarder.go_on_alone()
                 self._go_on_alone(end)
                 return
             self._forwarder.cancel()

@@ -65,6 +65,9 @@ class UpstreamRequest:
     def on_silence(self, is_frozen: bool, ends_requests: bool) -> None:
         """Handle an unanswered check of the server. *is_frozen* is True once that has lasted 30 s."""
 
+    def go_on_alone(self) -> None:
+        """Limit the time that the request may still take, because its client has left."""
+
     def is_unanswered(self) -> bool:
         """Return whether a check of the request's server is waiting for its answer."""
         return False

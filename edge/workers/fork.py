@@ -84,6 +84,8 @@ def _run_child(run: Callable[[], None], keep: Collection[int], stdout: int, mask
         _disconnect(keep)
         run()
         code = 0
+    except SystemExit:  # the worker has logged why
+        pass
     except BaseException:  # noqa: BLE001 - the child must never return into the supervisor's code
         traceback.print_exc()
     finally:

@@ -26,6 +26,7 @@ from edge.routing.overlay_store import ReloadOutcome
 from edge.server.config_reload import ConfigReloader, WorkersDisagree
 from edge.server.key_report import report_key_access
 from edge.server.lifecycle import connection_counts, reload_certificates, warn_of_restart
+from edge.server.quota_restore import restore_quotas
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.usage_saver import restore_usage
 from edge.shared_memory import SharedMemory
@@ -59,6 +60,7 @@ class Supervisor:
     """The parent process, which keeps `shared.workers` worker processes running.
 
     `build` builds the next configuration, as in ConfigReloader. `run_worker` is a worker's main function.
+    `has_failed` becomes true if a worker exits with an error during the stop.
     """
 
     config: RuntimeConfig
@@ -68,6 +70,7 @@ class Supervisor:
     run_worker: Callable[[WorkerStart], None]
     relay: LogRelay
     pool: WorkerPool = field(default_factory=WorkerPool)
+    has_failed: bool = False
     _sockets: dict[str, sockets.BoundSocket] = field(default_factory=dict)
     _changing: asyncio.Lock = field(default_factory=asyncio.Lock)  # no worker starts during a reload
     _offered: dict[Path, tuple[int, float | None]] = field(default_factory=dict)
@@ -84,6 +87,7 @@ class Supervisor:
         loop.set_default_executor(InlineExecutor())
         self._register_metrics()
         restore_usage(self.config, self.pool.usage)
+        restore_quotas(self.config, self.process.wall())
         connection_counts(self.shared)  # only the supervisor can create a table
         activity_tables(self.shared)
         self._status_tls = self.config.status_tls
@@ -149,6 +153,7 @@ class Supervisor:
                 how = f"signal {-code}" if code < 0 else f"exit code {code}"
                 log.error("worker died", extra={"pid": worker.pid, "reason": how})
             if self._stops:
+                self.has_failed |= code > 0
                 return
             self._restarts += 1
             await asyncio.sleep(started_at + _RESTART_S - time.monotonic())

@@ -44,7 +44,7 @@ def write_files(
     files = host_documents.site_files(
         site, invitation.seeds, trust, invitation.grant(), options, host, usage_file=usage_file
     )
-    if host.has_edge and usage_file == layout.USAGE_FILE:
+    if host.has_provider or usage_file == layout.USAGE_FILE:
         _prepare_usage(root)
     for name, unit in systemd.units(site, root.absolute(), sys.executable, host).items():
         files[f"systemd/{name}"] = unit
@@ -58,7 +58,7 @@ def write_files(
 
 
 def _prepare_usage(root: Path) -> None:
-    """Create the folder for the edge's usage records, closed to other users.
+    """Create the folder for the gateways' usage records, closed to other users.
 
     Its `.gitignore` makes git keep the folder, but not the records.
     """

@@ -187,7 +187,6 @@ filter_chains:
         file: {usage_file}
         request_usage: ["*"]
         request_external_usage: false
-        allow_background: false  # at a paid API, such a response would be booked at its whole output limit
         spend_path: /v1/spend
       - filter: credential_inject
       - filter: load_balancer
@@ -221,6 +220,8 @@ filter_chains:
       - {{filter: json_body_field, field: model, header: X-Model}}
       - filter: provider_route
         provider_id: provider
+      # Enforces the caps in the providers' `spending`.
+      - {{filter: usage, file: {layout.PROVIDER_USAGE_FILE}, priced_only: true}}
       - filter: credential_inject
       - filter: load_balancer
 {_topology(_ROUTES_FOLDER)}

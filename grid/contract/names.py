@@ -24,6 +24,8 @@ LABEL_GATEWAY = f"{GROUP}/gateway"
 LABEL_TOPOLOGY = f"{GROUP}/topology"
 LABEL_AUTO_DISCOVER = f"{GROUP}/auto-discover-sites"
 LABEL_AUTO_DISCOVERED = f"{GROUP}/auto-discovered"
+# An access label that only the site in its value meets. No site has it, so older operators admit none.
+LABEL_ONLY_SITE = f"{GROUP}/only-site"
 ANNOTATION_REVISION = f"{GROUP}/overlay-revision"
 ANNOTATION_CONFIG_VERSION = f"{GROUP}/config-version"
 ANNOTATION_DIGEST = f"{GROUP}/overlay-content-digest"

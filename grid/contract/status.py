@@ -148,33 +148,52 @@ def latest_outcomes(outcomes: Iterable[Outcome]) -> tuple[Outcome, ...]:
     return tuple(ordered[:MAX_OUTCOMES])
 
 
+class EdgeCap(msgspec.Struct, frozen=True, kw_only=True, order=True):
+    """A cap on a model's upstream in an edge's own configuration, which binds no other edge.
+
+    Attributes:
+        cluster: The upstream's cluster, or "" for all of the model's external candidates.
+        spending: The same prices and caps as an InferenceProvider's `spending`, in YAML.
+    """
+
+    model: str
+    cluster: str
+    spending: Annotated[str, msgspec.Meta(max_length=512)]
+
+
 class LimitReport(msgspec.Struct, frozen=True, kw_only=True):
     """A gateway's report of the reasons why its spending limits may not apply.
 
-    Each list has at most 20 entries.
+    The first two lists have at most 20 entries.
 
     Attributes:
         unpriced: The models that tenants can use without a price.
         idle_caps: A message for each spending cap that matches no route, and so never applies.
         has_quota_prices: True if a `quota` filter of the gateway has model prices.
+        caps: The gateway's own caps on upstreams; None from a gateway up to 0.12.0.
     """
 
     unpriced: tuple[str, ...] = ()
     idle_caps: tuple[str, ...] = ()
     has_quota_prices: bool = False
+    caps: tuple[EdgeCap, ...] | None = None
 
 
 def merge_limits(reports: Sequence[LimitReport]) -> LimitReport:
     """Combine the spending limit reports of several listeners, workers or replicas into one report."""
     unpriced: set[str] = set()
     idle_caps: set[str] = set()
+    caps: set[EdgeCap] | None = None
     for report in reports:
         unpriced.update(report.unpriced)
         idle_caps.update(report.idle_caps)
+        if report.caps is not None:
+            caps = {*(caps or ()), *report.caps}
     return LimitReport(
         unpriced=tuple(sorted(unpriced)[:_MAX_LIMIT_ENTRIES]),
         idle_caps=tuple(sorted(idle_caps)[:_MAX_LIMIT_ENTRIES]),
         has_quota_prices=any(report.has_quota_prices for report in reports),
+        caps=None if caps is None else tuple(sorted(caps)),
     )
 
 

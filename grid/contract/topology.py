@@ -15,6 +15,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from grid.contract.packing import MAX_UNPACKED_BYTES, pack, unpack
+from grid.contract.spending import BackendSpending, Prices
 
 TOPOLOGY_KEY: Final = "topology.json"
 TOPOLOGY_V1ALPHA1: Final = "topology.grid.praxis.fast/v1alpha1"
@@ -81,6 +82,8 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     health_path: the path at which a gateway asks a backend whether it is frozen. It counts only with
         `ends_requests`, because operators of 0.11.0 write it unasked.
     ends_requests: True if the gateway ends the requests that wait at a backend which has stopped answering.
+    prices: the prices that the providers behind it declare, for each model by name.
+    spending: the caps that a provider gateway enforces at this backend. Releases up to 0.12.0 ignore it.
     """
 
     name: Name
@@ -94,6 +97,8 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     allowed_sites: tuple[str, ...] | None = None
     health_path: Annotated[str, Meta(max_length=2048, pattern=r"^(?:/[!-~]*)?\Z")] = ""
     ends_requests: bool = False
+    prices: tuple[Prices, ...] = ()
+    spending: BackendSpending | None = None
 
     def __post_init__(self) -> None:
         if int(self.address.rpartition(":")[2]) >= 2**16:

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT
+from grid.contract.spending import MAX_PRICE, MAX_USD
 from grid.crd.base import (
     Condition,
     Count,
@@ -23,6 +24,8 @@ from grid.crd.base import (
 KIND = "InferenceProvider"
 Threshold = Annotated[int, Field(ge=1, le=100)]
 Place = Annotated[str, Field(max_length=256)]
+Price = Annotated[float, Field(ge=0, le=MAX_PRICE)]
+Usd = Annotated[float, Field(ge=0, le=MAX_USD)]
 
 
 class AccessPolicy(ResourceModel):
@@ -66,6 +69,45 @@ class Cost(ResourceModel):
     per_million_output_tokens: float = Field(
         default=0.0, description="USD per million output tokens; informational only."
     )
+
+
+class ModelPrices(ResourceModel):
+    """Prices in USD per million tokens. A cost that the API reports replaces them."""
+
+    input_price: Price = Field(description="USD per million prompt tokens.")
+    output_price: Price = Field(description="USD per million generated tokens.")
+    cache_read_price: Price | None = Field(
+        default=None, description="USD per million prompt tokens read from a cache; inputPrice if unset."
+    )
+    cache_write_price: Price | None = Field(
+        default=None, description="USD per million prompt tokens written to a cache; inputPrice if unset."
+    )
+    long_cache_write_price: Price | None = Field(
+        default=None, description="The same for a cache that lasts an hour or more; cacheWritePrice if unset."
+    )
+
+
+class Spending(ModelPrices):
+    """The provider's prices, which edges use for budgets, and the caps that its provider gateway enforces.
+
+    A cap covers all its models and all edges together. Days and months begin at 00:00 UTC.
+    """
+
+    usd_per_day: Usd | None = Field(
+        default=None, description="The most to spend in a day; unlimited if unset."
+    )
+    usd_per_month: Usd | None = Field(
+        default=None, description="The most to spend in a calendar month; unlimited if unset."
+    )
+    read_after_hang_up: bool | None = Field(
+        default=None,
+        description="Whether gateways read a stream to its end after its client has left. If unset, they do "
+        "at the vendors that are known to bill the whole answer.",
+    )
+
+    @property
+    def has_cap(self) -> bool:
+        return self.usd_per_day is not None or self.usd_per_month is not None
 
 
 class HealthCheck(ResourceModel):
@@ -167,6 +209,9 @@ class Model(ResourceModel):
     context_window: Count | None = Field(
         default=None, description="Its context in tokens; informational only."
     )
+    prices: ModelPrices | None = Field(
+        default=None, description="Its prices, in place of those in `spending`."
+    )
 
 
 class OpenAiModels(ResourceModel):
@@ -236,6 +281,7 @@ class ProviderSpec(ResourceModel):
     access_policy: AccessPolicy = Field(default_factory=AccessPolicy)
     auth: Auth | None = None
     cost: Cost | None = None
+    spending: Spending | None = None
     health_check: HealthCheck | None = None
     metrics_config: MetricsConfig | None = None
     traffic_policy: TrafficPolicy | None = None
@@ -282,7 +328,8 @@ class ProviderStatus(ResourceModel):
         default=None, description="The names in spec.models that its server does not list."
     )
     conditions: tuple[Condition, ...] = Field(
-        default=(), description="Ready, SpecHonoured, ModelsDiscovered, MetricsRead and OpenToNewWork."
+        default=(),
+        description="Ready, SpecHonoured, ModelsDiscovered, MetricsRead, OpenToNewWork and Shared.",
     )
     observed_generation: int = Field(default=0, description="The metadata.generation that it reflects.")
 

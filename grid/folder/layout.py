@@ -7,7 +7,7 @@ state/                               what the operator writes; it holds keys, an
   configmaps/NAMESPACE/NAME/KEY      overlays and topologies, for the gateways
   tls/                               the Secret site-tls, with the networks' CAs
   credentials/NAME/KEY               the Secrets that providers and probes name
-usage/edge.usage.db                  what the edge writes; a restore of state/ must not roll it back
+usage/                               what the gateways spent; a restore of state/ must not roll it back
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ TLS: Final = f"{STATE}/tls"
 CREDENTIALS: Final = f"{STATE}/credentials"
 USAGE: Final = "usage"
 USAGE_FILE: Final = f"{USAGE}/edge.usage.db"
+PROVIDER_USAGE_FILE: Final = f"{USAGE}/provider.usage.db"
 USAGE_FILE_OF_0_5: Final = f"{STATE}/edge.usage.db"
 
 # What Kubernetes allows. These also keep a name or a key from leaving its folder.

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from grid.contract.overlay import Credential
+from grid.contract.spending import Prices
 from grid.scoring.health import ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
 from grid.seal.grant import Grant
@@ -43,6 +44,7 @@ class ProviderCapacity:
             gateway then has no route to it.
         former_cluster: For a paid API with an upstream cluster of its own, the cluster that it used up to
             0.9.0.
+        prices: The prices that the provider declares.
         age_s: The report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
     """
 
@@ -74,6 +76,7 @@ class ProviderCapacity:
     running: int = 0
     has_invalid_settings: bool = False
     former_cluster: str = ""
+    prices: tuple[Prices, ...] = ()
 
     @property
     def external(self) -> bool:

@@ -16,6 +16,7 @@ import msgspec
 
 from grid.contract.names import GROUP
 from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT, is_identifier
+from grid.contract.spending import OTHER_MODELS, Prices
 from grid.mesh.lanes import MAX_RECORD
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
 from grid.scoring.health import ProviderPhase
@@ -41,6 +42,10 @@ _Requests = Annotated[int, msgspec.Meta(ge=0, le=MAX_CONCURRENCY)]
 _DIGITS = 2
 # An access label for operators that lack the residency constraint of external providers. Decoding drops it.
 EGRESS_GUARD = (f"{GROUP}/external-egress", "allow")
+
+
+class _PriceRow(Prices, array_like=True, frozen=True):
+    pass
 
 
 class _Record(msgspec.Struct, array_like=True, frozen=True):
@@ -74,6 +79,8 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     # Operators up to 0.9.0 read only `cluster`, and their edges may have a spending cap under that name.
     # So a paid API's own cluster travels here, and `cluster` keeps the name that those edges know.
     api_cluster: str = ""
+    # Each has the fields of Prices in order, since their names would fill the record.
+    prices: Annotated[list[_PriceRow], msgspec.Meta(max_length=_MAX_NAMES + 1)] = []
 
 
 _Records = Annotated[list[_Record], msgspec.Meta(max_length=MAX_RECORDS)]
@@ -202,6 +209,11 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         capacity.running,
         capacity.has_invalid_settings,
         capacity.cluster if capacity.former_cluster else "",
+        [
+            _PriceRow(*msgspec.structs.astuple(each))
+            for each in capacity.prices
+            if each.model == OTHER_MODELS or each.model in capacity.models
+        ],
     )
 
 
@@ -249,4 +261,5 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         running=record.running,
         has_invalid_settings=record.has_invalid_settings,
         former_cluster=record.cluster if record.api_cluster else "",
+        prices=tuple(Prices(*msgspec.structs.astuple(each)) for each in record.prices),
     )

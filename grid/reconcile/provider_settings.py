@@ -10,6 +10,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from grid.contract.overlay import Credential, is_identifier
+from grid.contract.vendor_urls import missing_tls
 from grid.crd.base import EndpointTls
 from grid.crd.durations import MIN_INTERVAL_S, is_duration, seconds
 from grid.crd.metric_selectors import parse_selector
@@ -33,6 +34,8 @@ def settings_error(provider: InferenceProvider, namespace: str) -> SettingsError
     spec = provider.spec
     if not _is_http_url(spec.endpoint):
         return SettingsError("EndpointInvalid", "endpoint is not an http or https URL")
+    if why := missing_tls(spec.endpoint):
+        return SettingsError("EndpointInvalid", f"endpoint {why}")
     names = [each.name for group in (spec.models, spec.tools, spec.agents) for each in group or ()]
     if not (names or spec.model_discovery) or not all(map(is_identifier, names)):
         return SettingsError(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+from grid.contract.names import LABEL_ONLY_SITE
 from grid.contract.overlay import Admission
 from grid.scoring.admission import UNKNOWN
 from grid.scoring.health import ProviderPhase
@@ -35,7 +36,12 @@ class Refusal(StrEnum):
 def access_policy(offer: Offer, view: GatewayView) -> Refusal | None:
     """Require the gateway's site to have every label in the provider's access policy."""
     for label, value in offer.access:
-        if view.labels.get(label) != value:
+        if label == LABEL_ONLY_SITE:
+            # A gateway without a GridSite may be that site's own. The provider gateway refuses it otherwise.
+            is_met = view.place.site in (value, "")
+        else:
+            is_met = view.labels.get(label) == value
+        if not is_met:
             return Refusal.ACCESS_POLICY
     return None
 

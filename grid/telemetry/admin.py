@@ -103,7 +103,8 @@ async def serve(
     """Start the admin server. The caller checks `may_bind`. Raises OSError if binding fails.
 
     GET routes also accept HEAD. Unknown paths get 404 with a list of routes, wrong methods 405, and
-    cross-site writes 421. If *confined*, other hosts get 403 for all but the probes and /metrics.
+    requests that a web page may have sent 421. If *confined*, other hosts get 403 for all but the probes and
+    /metrics.
     """
     app = web.Application(client_max_size=64 * 1024, middlewares=[_confine, _guard] if confined else [_guard])
     known = tuple(routes)
@@ -148,10 +149,15 @@ async def _confine(
 async def _guard(
     request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
-    """Block CSRF and DNS rebinding: writes need a literal address as Host and no Origin header."""
+    """Block CSRF and DNS rebinding: Host must be a literal address, and a write must have no Origin header.
+
+    The probes and /metrics answer under any name. So does a TLS address, since no rebound name fits its
+    certificate.
+    """
     changes = request.method not in {"GET", "HEAD"}
-    if changes and ("Origin" in request.headers or not _is_literal(request.host)):
-        return web.Response(status=421, text="misdirected request\n")
+    is_open = not changes and (request.path in _OPEN_PATHS or request.secure)
+    if (changes and "Origin" in request.headers) or not (is_open or _is_literal(request.host)):
+        return web.Response(status=421, text="misdirected request: use this port's IP address or localhost\n")
     try:
         return await handler(request)
     except web.HTTPNotFound:

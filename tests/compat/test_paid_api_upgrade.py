@@ -39,8 +39,8 @@ def test_a_half_used_cap_follows_the_api(tmp_path, monkeypatch, order):
         released_admin(tmp_path, f"join west --host {HOSTS['west']} --hostname {HOSTS['west']}")
         sites = {name: HostSite(tmp_path / name, address) for name, address in HOSTS.items()}
         parts = {"east": ("operator", "provider"), "west": ("operator", "provider", "edge")}
-        prices = paid_sites.add_api(sites["east"].folder, vendor.url)["paid"]["chat"]
-        spending = prices | {"usd_per_month": ANSWERS_UNDER_THE_CAP * USD_PER_ANSWER}
+        paid_sites.add_api(sites["east"].folder, vendor.url, spending=None)
+        spending = paid_sites.PRICES | {"usd_per_month": ANSWERS_UNDER_THE_CAP * USD_PER_ANSWER}
         entry = {"cluster": "gateway-east", "model": "chat", "spending": spending}
         paid_sites.extend_usage(sites["west"].folder / "edge.yaml", {"upstreams": [entry]})
         monkeypatch.chdir(release.source("0.9.0"))  # `python -m` prefers the current folder

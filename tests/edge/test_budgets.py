@@ -157,7 +157,6 @@ async def test_a_keys_holder_reads_only_their_own_spend(tmp_path):
     ("settings", "said"),
     [
         ({"usd_per_day": 5}, "usd_per_day: needs keys_file"),
-        ({"keys_file": "k", "usd_per_day": None}, "usd_per_day: must be a number of USD"),
         ({"keys_file": "k", "usd_per_day": "$5"}, "usd_per_day: must be a number of USD"),
         ({"keys_file": "k", "usd_per_day": {"alice": 5}}, "usd_per_day: needs a default"),
         ({"keys_file": "k", "usd_per_day": 5, "usage_file": None}, "usage_file: is needed"),

@@ -144,7 +144,7 @@ async def test_a_kill_leaves_an_estimate_for_the_time_that_a_stream_ran(tmp_path
         shutil.copy(tmp_path / "praxis.usage.db", tmp_path / "killed")
         request.cancel()
     left = books(tmp_path / "killed")
-    assert 10.5 * 250 <= left.output_tokens <= 13 * 250
+    assert 9.5 * 250 <= left.output_tokens <= 10.5 * 250
     assert (left.requests, left.estimated_tokens) == (1, left.input_tokens + left.output_tokens)
     assert left.estimated_usd == pytest.approx(left.usd) == left.output_tokens / 100
 
@@ -250,7 +250,7 @@ FINISH = chunk({"choices": [{"delta": {}, "finish_reason": "stop"}]})
     [
         pytest.param(text(40) + FINISH + DONE + b"0\r\n\r\n", 4, 40, id="ends normally"),
         pytest.param(text(40) + FINISH + DONE, 4, 40, id="is left at DONE"),
-        pytest.param(text(40) + FINISH, 4, 750, id="is left just before its report"),
+        pytest.param(text(40) + FINISH, 4, 790, id="is left just before its report"),
         pytest.param(OPENING, 60, 0, id="stalls after its opening"),
     ],
 )

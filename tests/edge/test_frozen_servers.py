@@ -258,7 +258,7 @@ async def test_an_ended_request_is_booked_as_a_timeout_is(tmp_path):
     for timeout_secs, status in ((600, 503), (5, 504)):
         async with Office(tmp_path / str(status)) as office:
             own = await office.add(spending=PRICES, freeze_check=True)
-            await office.add_fallback()
+            await office.add_fallback(spending=PRICES)
             await office.start(usd_per_day=5, timeout_secs=timeout_secs)
             await own.fall_ill("frozen")
             assert (await office.ask()).status == status

@@ -52,7 +52,7 @@ async def test_a_hung_server_loses_its_traffic_although_clients_leave_first(tmp_
 async def test_a_probe_is_booked_to_nobodys_budget(tmp_path):
     async with Office(tmp_path) as office:
         own = await office.add(spending=PRICES)
-        await office.add_fallback()
+        await office.add_fallback(spending={"input_price": 0, "output_price": 0})
         await office.start(usd_per_day={"default": 0, "alice": 5})
         for _ in range(5):
             await office.ask("poison")

@@ -59,7 +59,7 @@ def check(folder, capfd, server, top=""):
         (f"url: '{ANTHROPIC}', model: claude-sonnet-4-5, spending: {{usd_per_day: 5}}", "", "above 200,000 prompt tokens: input_price 6,"),
         (f"url: '{ANTHROPIC}', model: claude-sonnet-4-5, spending: {{input_price: 2}}", "", "input_price 2 (yours), output_price 15,"),
         (f"url: '{ANTHROPIC}', model: claude-sonnet-4-5, api_key_file: api.key", "usd_per_day: 5", "anthropic's claude-sonnet-4-5"),
-        ("url: 'https://x.openai.azure.com/openai/deployments/gpt-4o?api-version=1', spending: {usd_per_day: 5}", "", "azure's gpt-4o"),
+        ("url: 'https://x.openai.azure.com/openai/deployments/gpt-4o?api-version=1', spending: {usd_per_day: 5, listed_as: gpt-4.1}", "", "azure's gpt-4.1"),
     ],
     ids=["a cap", "one typed price", "a budget", "a deployment"],
 )  # fmt: skip
@@ -84,21 +84,42 @@ def test_a_cap_without_any_price_is_refused(tmp_path, capfd, server, top, said):
 
 
 @pytest.mark.parametrize(
-    ("spending", "top", "warning"),
+    ("spending", "top", "code", "said"),
     [
-        ("input_price: 0.000003, output_price: 15", "", "input_price: looks like a price per token"),
-        ("input_price: 3, output_price: 1.5e-5", "", "so try 15\n"),
-        ("input_price: 3, output_price: 15, usd_per_day: ", "", "spending.usd_per_day: is empty"),
-        ("input_price: 3, output_price: 15", "usd_per_day:\n  default: 5\n  alice:", "usd_per_day.alice: is empty"),
-        ("input_price: 3, output_price: 15, account: ", "", "spending.account: is empty"),
-        ("input_price: 3, output_price: 15", "accounts: {ours: {usd_per_day: 5}}", "accounts.ours: limits nothing"),
-        ("input_price: 0, output_price: 0.02, cache_read_price: 0.0028", "usd_per_day: {default: null}", ""),
+        ("input_price: 0.000003, output_price: 15", "", 0, "input_price: looks like a price per token"),
+        ("input_price: 3, output_price: 1.5e-5", "usd_per_day: 1", 1, "so write `output_price: 15`"),
+        ("input_price: 3, output_price: 1.5e-5, usd_per_month: 1", "", 1, "so write `output_price: 15`"),
+        ("input_price: 3, output_price: 15, usd_per_day: ", "", 1, "spending.usd_per_day: is empty"),
+        ("input_price: 3, output_price: 15", "usd_per_day:", 1, "`usd_per_day: null` for no limit"),
+        ("input_price: 3, output_price: 15", "usd_per_day:\n  default: 5\n  alice:", 1, "usd_per_day.alice: is empty"),
+        ("input_price: 3, output_price: 15", "tokens_per_day:\n  default:", 1, "tokens_per_day.default: is empty"),
+        ("input_price: 3, output_price: 15, account: ", "", 1, "spending.account: is empty"),
+        ("input_price: 3, output_price: 15", "accounts: {ours: {usd_per_day: 5}}", 1, "accounts.ours: limits nothing: add `account: ours`"),
+        ("input_price: 3, output_price: 15, usd_per_day: null, account: null", "usd_per_month: null", 0, ""),
+        ("input_price: 0, output_price: 0.02, cache_read_price: 0.0028", "usd_per_day: {default: null}", 0, ""),
     ],
 )  # fmt: skip
-def test_validation_warns_of_a_limit_that_would_not_hold(tmp_path, capfd, spending, top, warning):
-    code, out, err = check(tmp_path, capfd, f"url: 'http://127.0.0.1:1', spending: {{{spending}}}", top)
-    assert (code, out, err.count("warning")) == (0, "", 1 if warning else 0)
-    assert warning in err
+def test_validation_refuses_a_limit_that_would_not_hold(tmp_path, capfd, spending, top, code, said):
+    found, out, err = check(tmp_path, capfd, f"url: 'http://127.0.0.1:1', spending: {{{spending}}}", top)
+    assert (found, out, err.count("\n")) == (code, "", 1 if said else 0)
+    assert said in err
+
+
+@pytest.mark.parametrize(
+    ("url", "code", "said"),
+    [
+        ("http://api.openai.com/v1", 1, "write https://api.openai.com/v1, or http://api.openai.com:80/v1"),
+        ("http://api.together.ai/v1", 1, "unencrypted"),
+        ("http://api.openai.com:80/v1", 0, "openai's gpt-4o"),
+        ("http://api.openai.com:8000/v1", 0, ""),
+        ("http://api.moonshot.svc.cluster.local", 0, ""),
+        ("http://gpu.example.com", 0, ""),
+    ],
+)
+def test_a_vendors_url_without_tls_needs_a_port(tmp_path, capfd, url, code, said):
+    found, out, err = check(tmp_path, capfd, f"url: '{url}', model: gpt-4o", "")
+    assert (found, bool(out + err)) == (code, bool(said))
+    assert said in out + err
 
 
 def test_validation_warns_of_a_budget_without_prices(tmp_path, capfd):

@@ -104,7 +104,7 @@ async def test_an_unknown_server_is_unpriced_until_it_is_repriced(tmp_path, capf
     async with Office(tmp_path) as office:
         (tmp_path / "api.key").write_text("secret")
         server = {"model": "gpt-oss-120b", "api_key_file": "api.key"}
-        await start(office, reporting(prompt_tokens=10**6), server, usd_per_day=0)
+        await start(office, reporting(prompt_tokens=10**6), server)
         assert (await office.ask()).status == 200
         before = await today(office)
         command(office, "usage")
@@ -114,30 +114,6 @@ async def test_an_unknown_server_is_unpriced_until_it_is_repriced(tmp_path, capf
         command(office, "reprice", day_of(time.time()), "llama", *arguments)
         after = await today(office)
     assert [(each["usd"], each["unpriced_requests"]) for each in (before, after)] == [(0, 1), (2, 0)]
-
-
-@pytest.mark.parametrize(
-    ("role", "server", "billing", "assumed"),
-    [
-        ("servers", {"url": "https://api.openai.com", "ca_file": "ca.pem"}, "if_listed", None),
-        ("servers", {"url": "https://api.openai.com", "ca_file": "ca.pem", "model": "new"}, "if_listed", "no listed price"),
-        ("servers", {"url": "https://relay.example.com"}, "if_listed", "assumed to bill openai's prices"),
-        ("servers", {"url": "https://gpu.example.com", "model": "ours"}, "unknown", "assumed to be free"),
-        ("servers", {"url": "https://gpu.example.com", "ca_file": "ca.pem"}, "unknown", "assumed to be free"),
-        ("servers", {"url": "http://relay.example.com"}, "unknown", "assumed to be free"),
-        ("fallback", {"url": "http://relay.example.com"}, "if_listed", "assumed to bill openai's prices"),
-    ],
-)  # fmt: skip
-def test_who_bills_under_a_budget(tmp_path, role, server, billing, assumed):
-    keyed = server | {"api_key_env": "KEY"}
-    model = {"name": "gpt-4.1", "servers": ["http://127.0.0.1:1"]} | {
-        role: [keyed] if role == "servers" else keyed
-    }
-    text = json.dumps({"keys_file": "keys.json", "usd_per_day": 5, "models": [model]})
-    loaded = parse("praxis.yaml", text, LoadContext({}, tmp_path))
-    (usage,) = [each for each in loaded.gateway.filter_chains[0].filters if each.filter == "usage"]
-    assert [each["billing"] for each in usage.options["upstreams"]] == [billing]
-    assert [assumed in str(warning) for warning in loaded.warnings] == ([True] if assumed else [])
 
 
 @in_virtual_time
@@ -208,15 +184,14 @@ AZURE = "https://team.openai.azure.com/openai/deployments/gpt-4o?api-version="
 @pytest.mark.parametrize(
     ("server", "without_budget", "with_budget"),
     [
-        ({"url": AZURE + "2024-10-21"}, True, True),
-        ({"url": AZURE + "2024-10-21", "request_usage": False}, False, False),
-        ({"url": AZURE + "2024-02-01"}, True, True),
+        ({"url": AZURE + "2024-10-21", "spending": {"listed_as": "gpt-4o"}}, True, True),
+        ({"url": AZURE + "2024-10-21", "spending": {"listed_as": "gpt-4o"}, "request_usage": False}, False, False),
+        ({"url": AZURE + "2024-02-01", "spending": {"listed_as": "gpt-4o"}}, True, True),
         ({"url": "https://api.x.ai/v1", "model": "grok-3"}, True, True),
         ({"url": "https://generativelanguage.googleapis.com/v1beta/openai", "model": "models/gemini-2.5-pro"}, True, True),
         ({"url": "https://api.together.ai/v1", "model": "mistralai/Mixtral-8x7B-Instruct-v0.1"}, True, True),
         ({"url": "https://api.mistral.ai/v1", "model": "mistral-large-latest"}, True, True),
         ({"url": "https://api.mistral.ai/v1", "model": "mistral-large-latest", "request_usage": True}, True, True),
-        ({"url": "https://gpu.example.com"}, False, False),
     ],
 )  # fmt: skip
 def test_who_is_asked_for_the_usage_of_streams(tmp_path, server, without_budget, with_budget):

@@ -1,9 +1,11 @@
 """In the short form, a stored response has an owner, and follows its server through edits of the file."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
+from edge.filters.grid_route.filter import GridRoute
 from edge.keys.key_store import create_key
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time
 from tests.edge.kit.two_hops import response
@@ -113,3 +115,23 @@ async def test_a_conversation_keeps_its_model_at_a_server_that_is_listed_twice(t
             _, first = await respond(office)
         _, second = await respond(office, first["id"])
     assert second["asked_for"] == "large"
+
+
+@in_virtual_time
+async def test_another_tenant_gets_404_however_the_id_is_written_also_after_a_restart(tmp_path):
+    async with Office(tmp_path) as office:
+        bob = create_key(tmp_path / "keys.json", "bob")
+        office.model["servers"] = [await add_store(office)]
+        await office.start()
+        _, first = await respond(office)
+        (route,) = office.edge.server.config.filters(GridRoute)
+        codec = route.responses.codec
+        stored = codec.decode(first["id"], "alice")
+        disguised = replace(stored, id="resp%5Fown")
+        for _ in range(2):
+            for written in ("resp_own", codec.encode(stored, "bob"), codec.encode(disguised, "bob")):
+                assert (await respond(office, written, key=bob))[0] == 404
+            assert (await respond(office, "resp_own"))[0] == 200
+            await office.edge.server.stop(5)
+            await office.start()
+        assert (await respond(office, "resp_unknown", key=bob))[0] == 200

@@ -42,6 +42,7 @@ def chart(folder, port, prices):
         admin(folder / "sites", "init east")
     values = {
         "persistence": {"enabled": True},
+        "replicas": 1,
         "filters": [{"filter": "usage", "paid": {"m": prices}, **BUDGET}],
     }
     objects = render(folder / "sites", "east", {"edge": values})

@@ -267,7 +267,6 @@ def test_an_edge_takes_usage_options_after_routing_and_can_expose_its_readiness(
     assert filters[-3].options == {
         "request_usage": [],
         "request_external_usage": False,
-        "allow_background": False,
     }
     assert [port["port"] for port in objects["Service", "one"]["spec"]["ports"]] == [8443, 9903]
     assert "readiness" not in objects["Service", "one"]["spec"]
@@ -307,3 +306,53 @@ def test_every_object_names_its_namespace(tmp_path):
         "GridNetwork",
         "GridSite",
     }
+
+
+CAPPED = {"filter": "usage", "paid": {"m": {"input_price": 1, "output_price": 1, "usd_per_month": 3}}}
+LASTING = {"persistence": {"enabled": True}}
+STORE = {"config": {"store": {"url": "redis://redis:6379/0"}}}
+
+
+@pytest.mark.parametrize(
+    ("usage", "values", "is_refused"),
+    [
+        (CAPPED, {}, True),
+        (CAPPED, {"replicas": 1, "autoscaling": {"enabled": True}}, True),
+        (CAPPED, {"replicas": 1}, False),
+        (CAPPED, STORE, False),
+        ({"usd_per_day": 0}, {}, True),
+        ({"usd_per_month": {"default": None, "alice": 5}}, {}, True),
+        ({"accounts": {"a": {"usd_per_day": 5}}}, {}, True),
+        ({"upstreams": [{"cluster": "c", "model": "m", "spending": {"usd_per_day": 5}}]}, {}, True),
+        ({"usd_per_month": {"default": None}}, {}, False),
+        ({"paid": {"m": {"input_price": 1, "output_price": 1}}}, {}, False),
+    ],
+)
+def test_several_pods_need_a_store_for_a_limit_in_usd(usage, values, is_refused):
+    values = {"site": "a", "filters": [{"filter": "usage", **usage}], **LASTING, **values}
+    if is_refused:
+        with pytest.raises(ValueError, match="set `replicas: 1` without autoscaling"):
+            rendered("edge", values)
+    else:
+        assert of_kind(rendered("edge", values), "StatefulSet")
+
+
+@pytest.mark.parametrize(
+    ("values", "keeps_caps"),
+    [
+        ({}, False),
+        ({"replicas": 1}, False),
+        (LASTING, False),
+        (LASTING | {"filters": [{"filter": "usage"}]}, False),
+        ({"replicas": 1, "filters": [{"filter": "usage", "file": "/tmp/usage.db"}]}, False),
+        (LASTING | {"replicas": 1}, True),
+        (LASTING | STORE, True),
+    ],
+)
+def test_a_provider_gateway_keeps_caps_only_in_one_lasting_count(values, keeps_caps):
+    text = of_kind(rendered("edge", PROVIDER | values), "ConfigMap")["data"]["praxis.yaml"]
+    filters = {
+        each["filter"]: each for each in read("praxis.yaml", text).value["filter_chains"][0]["filters"]
+    }
+    usage = filters.get("usage", {})
+    assert ("file" in usage and usage.get("provider_caps", True)) == keeps_caps

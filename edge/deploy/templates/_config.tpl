@@ -10,6 +10,27 @@
 {{- prepend (.Values.additionalNetworks | default list) .Values.network | uniq | join " " }}
 {{- end }}
 
+{{- /* "true" if the pods keep one count of what is spent: there is only one, or they share a store. */}}
+{{- define "gateway.countsTogether" }}
+{{- $pods := (.Values.autoscaling).enabled | default false | ternary (max .Values.replicas ((.Values.autoscaling).maxReplicas | default 10)) .Values.replicas }}
+{{- if or (le (int $pods) 1) (.Values.config).store }}true{{ end }}
+{{- end }}
+
+{{- /* "true" if the options of a usage filter have a cap or a budget. */}}
+{{- define "gateway.limitsUsd" }}
+{{- $limits := concat (list .) (values (.paid | default dict)) (values (.accounts | default dict)) }}
+{{- range .upstreams }}{{ $limits = append $limits .spending }}{{ end }}
+{{- $amounts := list }}
+{{- range compact $limits }}
+{{- range $limit := list .usd_per_day .usd_per_month }}
+{{- $amounts = concat $amounts (kindIs "map" $limit | ternary $limit (dict "all" $limit) | values) }}
+{{- end }}
+{{- end }}
+{{- $found := false }}
+{{- range $amounts }}{{ $found = or $found (not (kindIs "invalid" .)) }}{{ end }}
+{{- if $found }}true{{ end }}
+{{- end }}
+
 {{- define "gateway.siteTls" }}
 certificates: [{cert_path: /etc/praxis/tls/tls.crt, key_path: /etc/praxis/tls/tls.key}]
 client_ca: {ca_path: /etc/praxis/tls/ca.crt}
@@ -29,6 +50,10 @@ client_cert_mode: require
 {{- end }}
 store: {keys_import_file: {{ $keysFile }}}
 {{- $keysFile = "/var/lib/praxis/api-keys.json" }}
+{{- end }}
+{{- if and $provider (.Values.persistence).enabled (.Values.config).store }}
+{{- /* An edge books the same requests, so under its prefix they would count twice. */}}
+store: {key_prefix: "praxis:provider"}
 {{- end }}
 {{- /* Loopback serves `kubectl port-forward`. POD_IP is only the first address of a dual-stack pod. */}}
 {{- $hosts := list (list .Values.profile "${POD_IP}") (list "loopback" "127.0.0.1") }}
@@ -78,6 +103,7 @@ filter_chains:
       {{- if $edge }}
       {{- $usage = dict "filter" "usage" "request_usage" (list "*") "request_external_usage" false }}
       {{- end }}
+      {{- $keepsCaps := and (.Values.persistence).enabled (include "gateway.countsTogether" .) }}
       {{- $rewrites := list }}
       {{- range .Values.filters }}
       {{- if eq (toString .filter) "usage" }}
@@ -89,6 +115,8 @@ filter_chains:
       {{- end }}
       {{- end }}
       {{- if $provider }}
+      {{- if and $keepsCaps (not $usage) }}{{ $usage = dict "filter" "usage" "priced_only" true }}{{ end }}
+      {{- if and $usage (not $keepsCaps) }}{{ $_ := set $usage "provider_caps" false }}{{ end }}
       - filter: provider_route
         provider_id: {{ include "gateway.name" . | quote }}
         topology_paths: {{ toJson $inference.paths }}
@@ -112,7 +140,9 @@ filter_chains:
         {{- end }}
       {{- end }}
       {{- with $usage }}
-      {{- if not (hasKey . "allow_background") }}{{ $_ := set . "allow_background" false }}{{ end }}
+      {{- if and (include "gateway.limitsUsd" .) (not (include "gateway.countsTogether" $)) }}
+      {{- fail "each pod would spend the whole of a limit in USD in the usage filter: set `replicas: 1` without autoscaling, or `config: {store: {url: redis://HOST:6379/0}}`" }}
+      {{- end }}
       {{- if ($.Values.persistence).enabled }}{{ $_ := merge . (dict "file" "/var/lib/praxis/usage.db") }}{{ end }}
       {{- if and $edge ($.Values.persistence).enabled (not (hasKey . "spend_path")) }}{{ $_ := set . "spend_path" "/v1/spend" }}{{ end }}
       - {{ toJson . }}

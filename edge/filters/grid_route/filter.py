@@ -26,6 +26,7 @@ from edge.filters.grid_route.mcp_endpoint import McpEndpoint
 from edge.filters.grid_route.models_endpoint import AllowedModels, list_response, model_response
 from edge.filters.grid_route.options import AffinityOptions, Options, StoredResponseOptions
 from edge.filters.grid_route.refusals import refusal
+from edge.filters.grid_route.response_owners import ResponseOwners
 from edge.filters.grid_route.route_headers import name_route
 from edge.filters.grid_route.shared_bindings import SharedBindings
 from edge.filters.grid_route.sources import overlay_file, static_snapshot
@@ -121,7 +122,8 @@ class GridRoute(_FilterMetadata):
         if stored.enabled and (has_secret or options.stored_responses is not None):
             codec = ResponseIdCodec(routing.rules.secrets)
             marks = ProviderMarks(stored.lasting_names) if file is None else None
-            responses = StoredResponses(routing, codec, stored.allow_provider_ids, marks)
+            owners = context.state.get_or_create("responses", ResponseOwners, ResponseOwners)
+            responses = StoredResponses(routing, codec, stored.allow_provider_ids, marks, owners)
         catalog = context.state.get_or_create(
             context.filter_id, ToolCatalog, partial(ToolCatalog, context.now)
         )
@@ -142,6 +144,12 @@ class GridRoute(_FilterMetadata):
             except InvalidSessionId as bad:
                 header = self.affinity.session_header
                 return refuse(exchange, 400, "invalid_session", f"The header {header} {bad}.", param=header)
+        responses = self.responses
+        if exchange.request.path != _CHAT and responses is not None and responses.handles(exchange):
+            return responses.check_owner(exchange, partial(self._find_session, exchange, session))
+        return self._find_session(exchange, session)
+
+    def _find_session(self, exchange: Exchange, session: Session | None) -> Response | None:
         shared = self.routing.shared
         if shared is not None and session is not None and self._asks_store(exchange, shared, session):
             return WAIT

@@ -192,7 +192,7 @@ class StoredResponseOptions(StrictModel):
     """Responses API routing, which needs `affinity`'s secret or a portable `session_affinity`.
 
     enabled: rewrite response and item IDs, so that later requests reach the provider that holds them.
-    allow_provider_ids: forward a `previous_response_id` that no edge issued, without checking its tenant.
+    allow_provider_ids: forward a `previous_response_id` that no edge issued, unless another tenant got it.
     lasting_names: by a static candidate's cluster, a name by which IDs find it after the cluster is renamed.
     """
 

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
 import msgspec
 
-from edge.chain import Exchange, Response, refuse
+from edge.chain import WAIT, Exchange, Response, refuse
 from edge.config.paths import normalise
 from edge.filters.grid_route.balanced import start_failover
 from edge.filters.grid_route.budget import over_budget
 from edge.filters.grid_route.models_endpoint import AllowedModels
 from edge.filters.grid_route.response_id_rewriter import ResponseIdRewriter
+from edge.filters.grid_route.response_owners import Ownership, ResponseOwners, record_of
 from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.stored_items import NamedItems, NotFound, resolve_items
 from edge.filters.json_object import encoded, read_members, read_value
@@ -61,10 +63,35 @@ class StoredResponses:
     codec: ResponseIdCodec
     allow_provider_ids: bool
     marks: ProviderMarks | None = None
+    owners: ResponseOwners = field(default_factory=ResponseOwners)
 
     def handles(self, exchange: Exchange) -> bool:
         path = match_path(normalise(exchange.request.path))
         return path is not None and (path["id"] is not None or exchange.model is not None)
+
+    def check_owner(self, exchange: Exchange, go_on: Callable[[], Response | None]) -> Response | None:
+        """Refuse a request that names another tenant's response, and otherwise return what *go_on* does.
+
+        The result is WAIT while the owner is looked up.
+        """
+        tenant = exchange.tenant
+        written = None if tenant is None else _named_response(exchange)
+        if tenant is None or written is None:
+            return go_on()
+        stored = self.codec.decode(written, tenant)
+
+        def act_on(ownership: Ownership) -> Response | None:
+            if ownership is Ownership.FOREIGN:
+                return _not_found(exchange)
+            # An ID that is sealed for this tenant keeps working, so that an outage ends no conversation.
+            if ownership is Ownership.UNREADABLE and stored is None and not written.startswith(PREFIX):
+                why = "The owner of this response cannot be checked. Try again later."
+                return refuse(exchange, 503, "response_unavailable", why, retry_after_s=1)
+            return go_on()
+
+        record = record_of(written if stored is None else stored.id, tenant)
+        known = self.owners.check(record, lambda ownership: exchange.resume(partial(act_on, ownership)))
+        return WAIT if known is None else act_on(known)
 
     def route(
         self, exchange: Exchange, snapshot: Snapshot, session: Session | None
@@ -80,7 +107,7 @@ class StoredResponses:
             if not self._resolve_path(exchange, named):
                 self._resolve_body(exchange, named)
         except NotFound:
-            return refuse(exchange, 404, "response_not_found", "No response or item with this ID was found.")
+            return _not_found(exchange)
         except (ValueError, RecursionError):
             why = f"The body must be a JSON object, with '{_PREVIOUS}' as a string in exactly this spelling."
             return refuse(exchange, 400, "invalid_body", why, param=_PREVIOUS)
@@ -102,7 +129,7 @@ class StoredResponses:
             return StoredResponse(provider_tag(holder), own_id, model, marks)
 
         def public_id(own_id: str) -> str:
-            return named.known.get(own_id) or self.codec.encode(issued(own_id), tenant)
+            return named.known.get(own_id) or self._issue(issued(own_id), exchange, is_stored=named.is_stored)
 
         def public_item_id(own_id: str) -> str:
             return self.codec.encode_item(issued(own_id), tenant)
@@ -122,6 +149,12 @@ class StoredResponses:
             return failover.begin()
         failover.pin(holder)
         return None
+
+    def _issue(self, stored: StoredResponse, exchange: Exchange, *, is_stored: bool) -> str:
+        """Return the gateway's ID for a provider's, and record the owner of a response that is created."""
+        if exchange.tenant is not None and exchange.model is not None and is_stored:
+            self.owners.add(record_of(stored.id, exchange.tenant))
+        return self.codec.encode(stored, exchange.tenant or "")
 
     def _follow(self, stored: StoredResponse) -> StoredResponse:
         return stored if self.marks is None else self.marks.follow(stored, self._candidates(stored.model))
@@ -226,3 +259,19 @@ class StoredResponses:
             if former and not has_own_server and cluster_tag(each.site, former) == stored.provider:
                 return each
         return None
+
+
+def _named_response(exchange: Exchange) -> str | None:
+    """Return the response ID in the request's path or body, as it is written. `route` refuses a bad body."""
+    path = match_path(normalise(exchange.request.path))
+    if path is not None and path["id"] is not None:
+        return path["id"].decode()
+    try:
+        previous = read_value(read_members(exchange.request.body), _PREVIOUS)
+    except (ValueError, RecursionError):
+        return None
+    return previous if isinstance(previous, str) and previous else None
+
+
+def _not_found(exchange: Exchange) -> Response:
+    return refuse(exchange, 404, "response_not_found", "No response or item with this ID was found.")

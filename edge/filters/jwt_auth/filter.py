@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import re
 import ssl
 from collections.abc import Callable
@@ -18,6 +19,8 @@ from edge.filters.jwt_auth.options import Options
 from edge.filters.jwt_auth.tokens import Accepted, Issuer, Refused, TokenVerifier
 from edge.telemetry.jwt_refusals import JwtRefusal
 from grid.telemetry.metrics import Counter
+
+log = logging.getLogger("edge.jwt")
 
 _JWT: Final = re.compile(rb"e[\w-]+\.e[\w-]+\.[\w-]*")  # a JSON object starts with e in base64
 _BEARER_TOKEN: Final = re.compile(rb"[!-~]+")
@@ -39,6 +42,7 @@ class JwtAuth(_FilterMetadata):
     """Admits a request with a valid JSON Web Token from a trusted issuer, and takes its identity from it.
 
     retried: the request that has just waited for signing keys, and whether fresh keys arrived.
+    explained: the issuers whose unverified addresses have been logged.
     """
 
     options: Options
@@ -50,6 +54,7 @@ class JwtAuth(_FilterMetadata):
     traits: Traits
     verified: dict[bytes, Accepted] = field(default_factory=dict)
     retried: dict[Exchange, bool] = field(default_factory=dict)
+    explained: set[str] = field(default_factory=set)
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> JwtAuth:
@@ -154,7 +159,21 @@ class JwtAuth(_FilterMetadata):
         # not help.
         if reason is JwtRefusal.CLAIM_NOT_MET:
             why = "The token lacks a required claim, such as a group."
+        elif reason is JwtRefusal.EMAIL_UNVERIFIED and issuer is not None:
+            why = "The token's email address is not verified."
+            self._explain_unverified(issuer.options.issuer)
         return refuse(exchange, 401, "unauthorized", why, fields=_INVALID)
+
+    def _explain_unverified(self, issuer: str) -> None:
+        if issuer not in self.explained:
+            self.explained.add(issuer)
+            note = (
+                "if this issuer's users cannot change their address, admit them with "
+                "`required_claims: [{claim: email_verified, any_of: [true, false]}]`"
+            )
+            log.warning(
+                "a token with an unverified email was refused", extra={"issuer": issuer, "note": note}
+            )
 
     def _retry(self, exchange: Exchange, is_current: bool | None) -> None:
         if is_current is not None:

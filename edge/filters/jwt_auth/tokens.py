@@ -156,10 +156,21 @@ def _meets(claims: dict[str, Any], required: RequiredClaim) -> bool:
     return any((type(value), value) in accepted for value in _values(claims, required.claim))
 
 
+def _is_unverified_email(claims: dict[str, Any], options: IssuerOptions) -> bool:
+    """Return whether the tenant would be an address that its user may have chosen freely."""
+    if options.tenant_claim not in ("email", ["email"]):
+        return False
+    if any(each.claim in ("email_verified", ["email_verified"]) for each in options.required_claims):
+        return False
+    return claims.get("email_verified") in (False, "false")  # Cognito sends a string
+
+
 def _tenant(claims: dict[str, Any], options: IssuerOptions) -> str | JwtRefusal:
     values = _values(claims, options.tenant_claim)
     if not values:
         return JwtRefusal.TENANT_MISSING
+    if _is_unverified_email(claims, options):
+        return JwtRefusal.EMAIL_UNVERIFIED
     if options.tenant_map is not None:
         held = {value for value in values if isinstance(value, str)}
         mapped = (each.tenant for each in options.tenant_map if each.value in held)

@@ -1,9 +1,12 @@
 """Measure one request's tokens: as reported where the provider reports them, and otherwise by estimate.
 
+Output that was seen is counted. The clock runs only where a model may hide its work: before the first output,
+during a summary of reasoning, and in a silence that interrupts reasoning or a tool call.
+
 Output is estimated only from the moment that an answer began. Before that, a silent API cannot be told from
 one that works, and an outage must not use up anybody's budget. For the same reason, an answer that the API
-breaks off is charged only for what arrived. The exception is an API with `read_after_hang_up`, which bills a
-whole answer even if the client leaves before it begins.
+breaks off is charged only for what arrived. The exception is an API with `read_after_hang_up: true`, which
+bills a whole answer even if the client leaves before it begins.
 """
 
 from __future__ import annotations
@@ -29,7 +32,8 @@ _JSON: Final = b"application/json"
 _LONGEST_ANSWER: Final = 65_536
 _LONG_ANSWER: Final = 8192
 _TOKENS_PER_S: Final = 250  # more than the models that hide their reasoning usually generate
-_UNSAVED_S: Final = 2.0  # how long a stream may run on before its estimate is saved again
+_SILENCE_S: Final = 2.0  # a shorter pause is the pace of the visible output
+_SPAN_S: Final = 0.1  # events that are closer together are parsed and timed as one
 _ONLY_TEXT: Final = RequestCost()
 _GIVEN_UP: Final = (Cause.FIRST_BYTE_TIMEOUT, Cause.TOTAL_TIMEOUT, Cause.FROZEN)
 
@@ -50,7 +54,7 @@ class TokenMeter(UsageReader):
         request_cost: Set by `begin_paid`. The request's billable features, such as media and hosted tools.
         prompt_blocks: Set by the `usage` filter. The checksums by which `RecentPrompts` knows the prompt.
         drops_limit: Set by `begin_paid`. True if the configuration removes the request's output limit.
-        is_billed_whole: Set by `begin_paid`. True if the upstream has `read_after_hang_up`.
+        is_billed_whole: Set by `begin_paid`. True if the upstream has `read_after_hang_up: true`.
         is_cost_partial: Set by `settle`. True if the answer was cut short, so that a cost that the API
             reported does not cover the estimated tokens.
         is_unanswered: Set by `settle`. True if the API failed or no answer began in time: the bill is
@@ -72,7 +76,9 @@ class TokenMeter(UsageReader):
         self.drops_limit = False
         self.is_billed_whole = False
         self._clock: Callable[[], float] | None = None
-        self._last_event_at: float | None = None
+        self._first_event_at: float | None = None
+        self._last_event_at = 0.0
+        self._timed_until = 0.0
         self._is_limit_binding = False
         self._is_background = False
         content_type, path = request.fields.get(b"content-type", _JSON), api_path(request)
@@ -98,16 +104,33 @@ class TokenMeter(UsageReader):
         return self._answers > 0
 
     def time_events(self, clock: Callable[[], float]) -> None:
-        """From now on, note when a stream's latest event arrives, in case its cost must be estimated."""
+        """From now on, note when a stream's events arrive, in case its cost must be estimated."""
         if self.streams:
             self._clock = clock
 
     def observe(self, data: bytes, is_framed: bool) -> None:
         clock = self._clock
         # Comments and Anthropic's pings keep a stalled stream open, and are no sign of work.
-        if clock is not None and data.count(b"data:") > data.count(b"event: ping"):
-            self._last_event_at = clock()
+        if clock is None or data.count(b"data:") <= data.count(b"event: ping"):
+            super().observe(data, is_framed)
+            return
+        now = clock()
+        if self._first_event_at is None:
+            self._first_event_at = self._last_event_at = self._timed_until = now
+        silence_s = now - self._last_event_at
+        is_counted = True
+        if now - self._timed_until >= _SPAN_S:
+            self.catch_up()
+            span_s = self._hidden_span_s(now)
+            self.hidden_s += span_s
+            self._timed_until = now
+            is_counted = span_s > 0
+        self._last_event_at = now
         super().observe(data, is_framed)
+        if silence_s >= _SILENCE_S and not is_counted:
+            self.catch_up()
+            if self.may_hide_reasoning:  # a summary comes after the reasoning that it sums up
+                self.hidden_s += silence_s
 
     def begin_paid(self, request: Request, tariff: Tariff) -> dict[str, object]:
         """Prepare to meter an attempt that *tariff* bills, and return the request's JSON members.
@@ -116,6 +139,7 @@ class TokenMeter(UsageReader):
         parameters, and are empty for a multipart form.
         """
         self.is_priced_upstream = True
+        self.is_known_vendor = bool(tariff.vendor)
         members: dict[str, object] = {}
         content_type = request.fields.get(b"content-type", _JSON)
         if is_multipart(content_type):
@@ -138,7 +162,7 @@ class TokenMeter(UsageReader):
         has_first_name = ceiling is None and limits[0] > 0
         self._is_limit_binding = has_first_name or bool(ceiling)
         self._is_background = self.path.endswith(b"/responses") and members.get("background") is True
-        self.is_billed_whole = tariff.spending.read_after_hang_up
+        self.is_billed_whole = tariff.spending.read_after_hang_up is True
         return members
 
     def most_tokens(self) -> Tokens:
@@ -153,7 +177,7 @@ class TokenMeter(UsageReader):
         self.catch_up()
         if self.is_billed_whole and not self.has_final_report:
             return self._with_output(self._whole_answer())
-        return self._unreported_answer(exchange, self._worked_until(exchange.clock()) + _UNSAVED_S)
+        return self._unreported_answer(exchange, exchange.clock())
 
     def may_hide_work(self) -> bool:
         self.catch_up()
@@ -163,28 +187,43 @@ class TokenMeter(UsageReader):
     def _is_stalled(self) -> bool:
         return self.is_answering and not self.open_tool_calls
 
-    def _worked_until(self, now: float) -> float:
-        """Return the time until which the API is assumed to have generated tokens for a stream.
+    def _hidden_span_s(self, now: float) -> float:
+        """Return the seconds of possibly hidden reasoning that end at *now* and are not yet in `hidden_s`.
 
-        That is the time of the last event if the stream fell silent in the middle of the answer's text, which
-        is a stall. Otherwise it is *now*, because any other silence may be hidden reasoning: before the first
-        text, after a summary of the reasoning, or once the model has begun to reason again. An open tool call
-        is work too, because an API may hold back an argument until it is complete.
+        Silence after the answer's text is a stall. Raw reasoning is timed only in a silence, since some APIs
+        send summaries in the same field.
         """
-        if self._is_stalled() and self._last_event_at is not None:
-            return self._last_event_at
-        return now
+        if self.may_hide_reasoning:
+            return now - self._timed_until
+        silence_s = now - self._last_event_at
+        return silence_s if silence_s >= _SILENCE_S and not self.is_answering else 0.0
+
+    def _hidden_output(self, reply_at: float, until: float) -> int:
+        """Estimate the tokens that the API has generated by *until*, and has neither shown nor reported."""
+        first_at = self._first_event_at
+        if first_at is None:
+            hidden_s = until - reply_at if self.may_hide_reasoning else 0.0
+        else:
+            hidden_s = self.hidden_s + self._hidden_span_s(until)
+            if self.tokens is None or not self.tokens[1]:
+                hidden_s += first_at - reply_at
+            # An API may hold back a tool's argument until it is complete. Once it arrives, it is counted.
+            silence_s = until - self._last_event_at
+            if self.open_tool_calls and self.is_answering and silence_s >= _SILENCE_S:
+                hidden_s += silence_s
+        timed = int(hidden_s * _TOKENS_PER_S) * self._answers
+        return max(0, timed - self.summary_bytes // self.bytes_per_token)  # a summary is counted as seen
 
     def _unreported_answer(self, exchange: Exchange, until: float) -> Tokens:
         """Estimate the (prompt, output) tokens of a paid answer that has no final usage report.
 
-        The estimate includes hidden reasoning. A stream whose client left is charged for the time from its
-        headers to *until*: at least its visible text, and at most its output limit. A stream that ended
-        normally is charged only its visible text, and so is one that was left at a silent server.
+        A stream whose client left is charged its visible output, and what it may have hidden up to *until*,
+        within its output limit. A stream that ended normally is charged only its visible output, and so is
+        one that was left at a silent server.
 
         A whole answer, which is the output limit or else 8,192 tokens, is charged in three cases: a
         non-streamed body has begun, the response runs in the background, or the client or the gateway hung up
-        on an API that has `read_after_hang_up`.
+        on an API that has `read_after_hang_up: true`.
         """
         is_cut = exchange.fault is not None or exchange.end not in (None, End.COMPLETE)
         if self.is_billed_whole and is_cut and not self.is_done:
@@ -194,9 +233,8 @@ class TokenMeter(UsageReader):
         if self._is_background or (self.has_begun and not self.streams):
             return self._with_output(self._whole_answer())
         has_ended = self.is_done or (exchange.end is End.COMPLETE and bool(self.unreported))
-        ran_s = 0.0 if has_ended or exchange.met_silence else until - exchange.reply_at
-        timed = int(ran_s * _TOKENS_PER_S) * self._answers
-        return self._with_output(self._within_limit(max(timed, self._visible_output())))
+        hidden = 0 if has_ended or exchange.met_silence else self._hidden_output(exchange.reply_at, until)
+        return self._with_output(self._within_limit(self._visible_output() + hidden))
 
     def _visible_output(self) -> int:
         return (0 if self.tokens is None else self.tokens[1]) + (self.unreported or 0)
@@ -246,8 +284,7 @@ class TokenMeter(UsageReader):
             has_api_failed = exchange.fault is not None or self.has_failed
             self.is_unanswered = exchange.observer is None or has_api_failed
             if not has_api_failed or self._is_billed_unseen(exchange):
-                until = self._worked_until(exchange.ended_at or exchange.clock())
-                used = self._unreported_answer(exchange, until)
+                used = self._unreported_answer(exchange, exchange.ended_at or exchange.clock())
             elif output or (output is None and self.has_begun):
                 used = self._with_output(self._within_limit(self._visible_output()))
             else:

@@ -21,6 +21,7 @@ from edge.chain import Exchange, Reply, Request, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting
 from edge.filters.hop_headers import (
     BACKEND,
+    BILLS_WHOLE,
     FORMER_CANDIDATE,
     FROZEN,
     HAS_ALTERNATIVE,
@@ -32,8 +33,10 @@ from edge.filters.hop_headers import (
 from edge.filters.path_aliases import replace_alias
 from edge.filters.provider_route.access import AllowedCallers, restricted_backends
 from edge.filters.provider_route.options import CredentialRef, Options
+from edge.filters.provider_route.spending import BackendBills
 from edge.filters.provider_route.tool_list import ToolListFilter
 from edge.filters.shared_load import load_of
+from edge.money import spending_refusal
 from edge.routing.balancing.load import ActiveAttempt, Load
 from edge.routing.sessions.response_ids import match_path
 from edge.wire.faults import Cause
@@ -100,6 +103,7 @@ class ProviderRoute(_FilterMetadata):
     load: Load
     restricted: dict[str, AllowedCallers]
     generated: Routes
+    bills: BackendBills
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ProviderRoute:
@@ -129,6 +133,7 @@ class ProviderRoute(_FilterMetadata):
             load_of(context),
             restricted,
             generated,
+            BackendBills(context),
         )
 
     def on_body(self, exchange: Exchange) -> Response | None:
@@ -162,9 +167,9 @@ class ProviderRoute(_FilterMetadata):
             route = served.get(wanted)
             if route is None or not _fits_path(exchange.request, route):
                 return refuse(exchange, 404, "no_route")
-        callers = self.restricted.get(route.cluster)
-        if callers is not None and not callers.admits(exchange.identity, exchange.peer.certificate):
-            return refuse(exchange, 403, "site_not_allowed")
+        refusal = self._guard(exchange, route.cluster)
+        if refusal is not None:
+            return refusal
         exchange.candidate, exchange.cluster = candidate.decode("latin-1"), route.cluster
         backend = self.load.backend(route.cluster)
         if _IS_CEILING(ceiling) and self.load.in_flight(backend) >= int(ceiling):
@@ -179,6 +184,13 @@ class ProviderRoute(_FilterMetadata):
         if kept_by_edge is not None and route_id in self.generated:
             drop_client_headers(exchange, kept_by_edge.split(b","))
         return None
+
+    def _guard(self, exchange: Exchange, cluster: str) -> Response | None:
+        """Refuse a site that the backend does not admit, or a request that would escape the backend's cap."""
+        callers = self.restricted.get(cluster)
+        if callers is not None and not callers.admits(exchange.identity, exchange.peer.certificate):
+            return refuse(exchange, 403, "site_not_allowed")
+        return self.bills.refuse_unenforced(exchange, cluster) if cluster in self.bills.capped else None
 
     def _route_id(self, candidate: str, grid: bytes, fields: dict[bytes, bytes]) -> str:
         """Return the key under which to look up the request's backend route, usually its candidate's ID.
@@ -235,6 +247,12 @@ class ProviderRoute(_FilterMetadata):
         """
         reply.remove(_UNSENT)
         reply.remove(FROZEN)
+        reply.remove(BILLS_WHOLE)
+        reply.remove(spending_refusal.HEADER)
+        if reply.local and exchange.spending_stop is not None:
+            reply.set(spending_refusal.HEADER, spending_refusal.write_refusal(exchange.spending_stop))
+        if self.bills.bills_whole(exchange):
+            reply.set(BILLS_WHOLE, b"1")
         if exchange.fault is not None and exchange.fault.cause is Cause.FROZEN:
             reply.set(FROZEN, b"1")
         if exchange.unsent or (reply.local and reply.status == 503 and exchange.fault is None):

@@ -32,10 +32,12 @@ class Usage:
     other_*: the same three amounts for all other gateway processes, as of the store's last answer.
     unsynced_*: the amounts charged in this process that the store has not confirmed yet.
     is_synced: True once the store has reported this tenant's counts for the window.
+    earlier_tokens: the tokens that were used before the gateway started, which count as another process's.
     stored: the store's last settled requests and tokens, in total and then of this process.
     """
 
     __slots__ = (
+        "earlier_tokens",
         "held",
         "is_synced",
         "other_held",
@@ -50,9 +52,10 @@ class Usage:
         "window",
     )
 
-    def __init__(self, tenant: str, window: int) -> None:
+    def __init__(self, tenant: str, window: int, earlier_tokens: int = 0) -> None:
         self.tenant, self.window = tenant, window
-        self.requests = self.tokens = self.other_requests = self.other_tokens = 0
+        self.requests = self.tokens = self.other_requests = 0
+        self.earlier_tokens = self.other_tokens = earlier_tokens
         self.held = self.other_held = self.unsynced_requests = self.unsynced_tokens = 0
         self.is_synced = False
         self.stored: tuple[int, int, int, int] = (0, 0, 0, 0)
@@ -88,15 +91,17 @@ class WindowCounts:
     """The usage of each tenant in the current window. Kept across reloads.
 
     writer: the ID under which the store keeps these counts; chosen on first use, so each worker has its own.
+    earlier: by tenant, the tokens that were used in this window before the gateway started.
     """
 
-    __slots__ = ("rows", "window", "window_s", "writer")
+    __slots__ = ("earlier", "rows", "window", "window_s", "writer")
 
     def __init__(self, window_s: int) -> None:
         self.window_s = window_s
         self.window = -1
         self.writer = ""
         self.rows: dict[str, Usage] = {}
+        self.earlier: dict[str, int] = {}
 
     def advance(self, wall: float) -> None:
         """Start a new quota window with empty counts if the Unix time *wall* is past the current one.
@@ -106,6 +111,7 @@ class WindowCounts:
         window = int(wall) // self.window_s
         if window > self.window or window < self.window - 1:
             self.window, self.rows = window, {}
+            self.earlier = {}
 
     def usage(self, tenant: str, wall: float) -> Usage | None:
         """Return the tenant's counts for the current quota window, creating them if needed.
@@ -115,7 +121,7 @@ class WindowCounts:
         self.advance(wall)
         usage = self.rows.get(tenant)
         if usage is None and len(self.rows) < MAX_TENANTS:
-            usage = self.rows[tenant] = Usage(tenant, self.window)
+            usage = self.rows[tenant] = Usage(tenant, self.window, self.earlier.get(tenant, 0))
         return usage
 
     def reset_s(self, wall: float) -> int:

@@ -32,6 +32,7 @@ class WorkerCounts:
         all_held = int(self._held.total(held))
         usage.other_requests = max(0, int(self._used.total(requests)) - usage.requests)
         usage.other_tokens = max(0, int(self._used.total(tokens)) + all_held - usage.tokens)
+        usage.other_tokens += usage.earlier_tokens
         usage.other_held = max(0, all_held - usage.held)
         return True
 

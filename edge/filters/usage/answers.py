@@ -30,12 +30,33 @@ TRANSIENT_REFUSALS: Final = {
         429, _BUDGET, "Your running requests have reserved the rest of your budget.", None, _RETRY_S
     ),
     Admission.UNSAVED: LocalFault(503, _UNSAVED, MESSAGES[_UNSAVED], None, _RETRY_S),
+    Admission.SHARE_SPENT: LocalFault(
+        503,
+        _UNSAVED,
+        "This gateway cannot reach the store that counts spending, and may spend no more without it. "
+        "Try again later.",
+        None,
+        _RETRY_S,
+    ),
 }
 NO_OUTPUT_PRICE: Final = LocalFault(
     503,
     _CAP,
     "This model has only an input price, so a spending limit cannot count the text that it generates. "
     "Ask the operator to set its output_price.",
+    may_retry=False,
+)
+NO_PRICE: Final = LocalFault(
+    503,
+    _CAP,
+    "This model's paid API has no price, so your budget cannot count it. Ask the operator to set one.",
+    may_retry=False,
+)
+NO_RERANKING_PRICE: Final = LocalFault(
+    503,
+    _CAP,
+    "This API bills reranking by search units, which a spending limit cannot count. Ask the operator to use "
+    "a model with a listed price, or to set its prices to 0.",
     may_retry=False,
 )
 NO_BACKGROUND: Final = LocalFault(

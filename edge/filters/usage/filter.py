@@ -13,23 +13,28 @@ amount goes to the usage file, and so to `spend_path`, and to the counter that G
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import ClassVar, Final
 
 from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, recheck, refuse
+from edge.config.vendors import bills_whole_streams
 from edge.filters.background import asks_for_background
 from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.hop_headers import BILLS_WHOLE
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
 from edge.filters.usage.answers import (
     NO_BACKGROUND,
     NO_OUTPUT_PRICE,
+    NO_PRICE,
+    NO_RERANKING_PRICE,
     TRANSIENT_REFUSALS,
     refusal_at_cap,
     spend_response,
 )
+from edge.filters.usage.declared import declared_tariffs
 from edge.filters.usage.journal import Journal
 from edge.filters.usage.options import Options, read_budgets, read_tariffs
 from edge.filters.usage.recent_prompts import prompt_blocks
@@ -48,7 +53,9 @@ from edge.money.transaction import CommitResult
 from edge.routing.decision import Reason
 from edge.telemetry.model_calls import runs_model
 from edge.wire.faults import Cause
+from edge.wire.pool import Cluster
 from grid.contract.overlay import Candidate
+from grid.contract.topology import Upstream
 
 log = logging.getLogger("edge.usage")
 
@@ -58,6 +65,7 @@ _CHAT_TEMPLATE_TOKENS: Final = 64  # a server wraps the prompt in these, which i
 _KEY_ID_BYTES: Final = 4
 _NO_PRICES: Final = PriceList({})
 _ALL_THAT_IS_LEFT_USD: Final = 1e9
+_RERANKING: Final = (b"/rerank", b"/reranking")
 
 
 class _FilterMetadata:
@@ -70,14 +78,26 @@ class _FilterMetadata:
 
 
 class Usage(_FilterMetadata):
-    """The usage filter, which records each request's tokens and cost, and enforces spending caps."""
+    """The usage filter, which records each request's tokens and cost, and enforces spending caps.
 
-    def __init__(self, options: Options, journal: Journal, wall: Callable[[], float]) -> None:
+    tariffs, declared: by cluster and model, the tariffs in its options, and those from a grid's topology.
+    """
+
+    def __init__(
+        self,
+        options: Options,
+        journal: Journal,
+        wall: Callable[[], float],
+        clusters: Mapping[str, Cluster] | None = None,
+        generated: Iterable[Upstream] = (),
+    ) -> None:
         self.options = options
         self.journal = journal
-        self.tariffs = read_tariffs(options)
+        self.tariffs = read_tariffs(options, clusters)
+        self.declared = declared_tariffs(options, self.tariffs, generated)
+        self._billing_whole = _billing_whole(options, clusters or {})
         self.spend: SpendCounter | None = None
-        self._wall = wall
+        self.wall = wall
         self._asked = frozenset(options.request_usage)
         self._free = frozenset(options.free_clusters)
         self._budgets = read_budgets(options)
@@ -98,12 +118,32 @@ class Usage(_FilterMetadata):
             reason = "it and its directory must be writable; until then, capped upstreams get no requests"
             log.warning("the usage file cannot be written", extra={"file": str(file), "reason": reason})
         open_journal = partial(_open_journal, file, context.wall())
-        usage = cls(
-            options, context.state.get_or_create(f"usage:{file}", Journal, open_journal), context.wall
-        )
-        if has_prices:
+        journal = context.state.get_or_create(f"usage:{file}", Journal, open_journal)
+        generated = context.topology.upstreams.values() if context.topology else ()
+        usage = cls(options, journal, context.wall, context.clusters, generated)
+        if has_prices or usage.declared:
             usage.spend = context.spend_counter()
         return usage
+
+    def all_tariffs(self) -> list[Tariff]:
+        return list((self.tariffs | self.declared).values())
+
+    def keeps_cap(self, cluster: str, model: str) -> bool:
+        """Return whether this filter enforces the cap that an InferenceProvider declares for a backend.
+
+        `provider_route` calls this.
+        """
+        has_lasting_file = self.journal.file is not None and self.options.provider_caps
+        return has_lasting_file and (cluster, model) in self.declared
+
+    def needs_books(self) -> bool:
+        """Return whether the options have a price above 0 or a limit, so that lost usage would lose money."""
+        if self._budgets.are_set:
+            return True
+        for tariff in self.tariffs.values():
+            if tariff.has_cap or is_free_by_tariff(tariff, (), self.wall()) is False:
+                return True
+        return False
 
     def on_head(self, exchange: Exchange) -> Response | None:
         """Answer a GET of `spend_path` with the tenant's spend.
@@ -125,7 +165,7 @@ class Usage(_FilterMetadata):
             why = "Spending cannot be read. Try again later."
             answer = refuse(exchange, 503, "upstream_spending_unsaved", why, retry_after_s=1)
         else:
-            answer = spend_response(tenant, self._budgets.of(tenant), statement, self._wall())
+            answer = spend_response(tenant, self._budgets.of(tenant), statement, self.wall())
         self._spend_answers[exchange] = answer
         exchange.retry_head()
         del self._spend_answers[exchange]
@@ -138,6 +178,9 @@ class Usage(_FilterMetadata):
             exchange.rewriter = None
         if not runs_model(exchange.request, exchange.model):
             return None
+        tariff = self.tariff_for(exchange)
+        if tariff is None and self.options.priced_only:
+            return None
         meter = exchange.usage
         if not isinstance(meter, TokenMeter):
             meter = TokenMeter(exchange.request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS, keeps_decoded=True)
@@ -145,17 +188,36 @@ class Usage(_FilterMetadata):
         meter.is_priced_upstream = meter.is_billed_whole = False
         meter.is_free_upstream = bool(self._free) and not self._free.isdisjoint(exchange.cluster_names)
         exchange.outlives_client = False
-        tariff = self.tariff_for(exchange)
+        may_pay = exchange.is_external and not exchange.is_probe and not meter.is_free_upstream
+        if may_pay and self._escapes_budget(tariff, exchange.tenant or ""):
+            return exchange.skip_paid_api(Cause.SPENDING_CAP, NO_PRICE)
         if not self.options.allow_background and self._is_paid_background(exchange, meter, tariff):
             return exchange.refuse(NO_BACKGROUND)
         self._ask_for_usage(exchange, meter, tariff)
         outcome = None
         if tariff is None:
             self.journal.begin(exchange, None)
+            if self._has_quota_price(exchange, meter):
+                exchange.outlives_client = not meter.streams or self._reads_on(exchange)
         else:
             outcome = self._begin_paid(exchange, meter, tariff)
         meter.decoded = None
         return outcome
+
+    def _escapes_budget(self, tariff: Tariff | None, tenant: str) -> bool:
+        """Return whether *tenant* has a budget that could not count a paid API with this *tariff*."""
+        is_priced = is_free_by_tariff(tariff, self.journal.cost_reporters, self.wall()) is not None
+        return not is_priced and self._budgets.of(tenant).has_cap
+
+    def _has_quota_price(self, exchange: Exchange, meter: TokenMeter) -> bool:
+        prices = last_prices(meter.quota_prices, exchange.model or "")
+        return prices is not None and not meter.is_free_upstream and not prices.is_free(self.wall())
+
+    def _reads_on(self, exchange: Exchange) -> bool:
+        """Return whether the attempt's upstream is known to bill a whole stream after a hang-up."""
+        if exchange.trusts_unsent:
+            return (exchange.cluster, exchange.model) in self.journal.hops_billing_whole
+        return exchange.cluster in self._billing_whole
 
     def _is_paid_background(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> bool:
         """Return whether the attempt asks for a background response at an upstream that is not free."""
@@ -163,18 +225,23 @@ class Usage(_FilterMetadata):
             return False
         if tariff is None:
             return exchange.is_external and not meter.is_free_upstream
-        return is_free_by_tariff(tariff, self.journal.cost_reporters, self._wall()) is not True
+        return is_free_by_tariff(tariff, self.journal.cost_reporters, self.wall()) is not True
 
     def tariff_for(self, exchange: Exchange) -> Tariff | None:
         """Return the price and the caps of the attempt's upstream; None if it has no price."""
-        if not self.tariffs:
+        if not (self.tariffs or self.declared):
             return None
         if exchange.route is not None:
             return self.tariff_of(exchange.route, exchange.model or "")
-        return self.tariff_at(exchange.cluster or "", exchange.model or "", exchange.is_external)
+        key = (exchange.cluster or "", exchange.model or "")
+        return self.declared.get(key) or self.tariff_at(*key, exchange.is_external)
 
     def tariff_of(self, candidate: Candidate, model: str) -> Tariff | None:
-        """Return the prices and caps of *model* at *candidate*, or None if it has none.
+        """Return the prices and caps of *model* at *candidate*, or None if it has none."""
+        return self._configured_for(candidate, model) or self.declared.get((candidate.cluster, model))
+
+    def _configured_for(self, candidate: Candidate, model: str) -> Tariff | None:
+        """Return the tariff in the options for *model* at *candidate*.
 
         Up to 0.9.0, a paid API shared its site's cluster, so a price or cap under the site's cluster name was
         meant for the API. Such an entry still applies to the API, with its spend, and not to the site's own
@@ -220,7 +287,7 @@ class Usage(_FilterMetadata):
         An upstream with a tariff that has ever reported a cost is not free. `grid_route` calls this.
         """
         tariff = self.tariff_of(candidate, candidate.name)
-        return is_free_by_tariff(tariff, self.journal.cost_reporters, self._wall())
+        return is_free_by_tariff(tariff, self.journal.cost_reporters, self.wall())
 
     def is_closed_at(self, candidate: Candidate, tenant: str) -> bool:
         """Return whether a cap or *tenant*'s budget at *candidate* was used up when last read.
@@ -228,6 +295,9 @@ class Usage(_FilterMetadata):
         `grid_route` calls this.
         """
         tariff = self.tariff_of(candidate, candidate.name)
+        is_paid_api = candidate.external is True and self._free.isdisjoint(candidate.cluster_names)
+        if is_paid_api and self._escapes_budget(tariff, tenant):
+            return True
         if tariff is None or not self._may_bill(tariff):
             return False
         caps = tariff.shared_caps() if self.is_free_at(candidate) else tariff.caps_for(tenant)
@@ -270,6 +340,9 @@ class Usage(_FilterMetadata):
         claim = self._claim(exchange, meter, tariff)
         if claim.is_limited and meter.has_output and tariff.prices.lacks_output_price:
             return exchange.skip_paid_api(Cause.SPENDING_CAP, NO_OUTPUT_PRICE)
+        is_uncounted = not (tariff.prices_reranking or meter.is_free_upstream)
+        if claim.is_limited and is_uncounted and meter.path.endswith(_RERANKING):
+            return exchange.skip_paid_api(Cause.SPENDING_CAP, NO_RERANKING_PRICE)
         if self.journal.is_capped(claim):
             return self._refuse_at_cap(exchange, claim)
         self.journal.begin(exchange, tariff)
@@ -286,7 +359,7 @@ class Usage(_FilterMetadata):
 
         This also prepares *meter* to measure a paid answer.
         """
-        wall = self._wall()
+        wall = self.wall()
         members = meter.begin_paid(exchange.request, tariff)
         meter.time_events(exchange.clock)
         meter.prompt_blocks = prompt_blocks(members, len(exchange.request.body))
@@ -311,13 +384,17 @@ class Usage(_FilterMetadata):
         )
 
     def _send(self, exchange: Exchange, meter: TokenMeter, claim: Claim) -> None:
-        # Nothing shows what an answer that does not stream has cost, unless the gateway waits for it.
-        awaits_answer = not meter.streams and claim.is_limited and claim.reserved_usd > 0
-        exchange.outlives_client = claim.tariff.spending.read_after_hang_up or awaits_answer
+        stated, costs_money = claim.tariff.spending.read_after_hang_up, claim.reserved_usd > 0
+        if meter.streams and stated is not None:
+            exchange.outlives_client = stated
+        elif meter.streams:
+            exchange.outlives_client = costs_money and self._reads_on(exchange)
+        else:  # nothing shows what such an answer has cost, unless the gateway waits for it
+            exchange.outlives_client = costs_money or stated is True
         self.journal.run(exchange, claim, partial(self._running_charge, exchange, meter, claim.tariff))
 
     def _running_charge(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Charge:
-        return running_charge(exchange, meter, tariff.prices, self._wall())
+        return running_charge(exchange, meter, tariff.prices, self.wall())
 
     def _resume(self, exchange: Exchange, meter: TokenMeter, claim: Claim, verdict: Admission) -> None:
         exchange.resume(partial(self._after_waiting, exchange, meter, claim, verdict))
@@ -342,11 +419,12 @@ class Usage(_FilterMetadata):
             return self._begin_paid(exchange, meter, current)
         if verdict is Admission.CAPPED:
             return self._refuse_at_cap(exchange, claim)
-        cause = Cause.SPENDING_UNSAVED if verdict is Admission.UNSAVED else Cause.SPENDING_CAP
+        is_unsaved = verdict in (Admission.UNSAVED, Admission.SHARE_SPENT)
+        cause = Cause.SPENDING_UNSAVED if is_unsaved else Cause.SPENDING_CAP
         return exchange.skip_paid_api(cause, TRANSIENT_REFUSALS[verdict])
 
     def _refuse_at_cap(self, exchange: Exchange, claim: Claim) -> Response:
-        refusal = refusal_at_cap(claim, self.journal.statement.spend, self._wall(), exchange.request)
+        refusal = refusal_at_cap(claim, self.journal.statement.spend, self.wall(), exchange.request)
         is_budget = refusal.status == 429
         if not is_budget and claim.tariff.payee not in self.journal.capped:
             self.journal.capped.add(claim.tariff.payee)
@@ -356,6 +434,26 @@ class Usage(_FilterMetadata):
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         self.journal.usage_requests.end_attempt(exchange, is_answered=reply.status < 300)
+        if exchange.trusts_unsent and reply.status < 300:
+            self._follow_provider(exchange, bills_whole=reply.get(BILLS_WHOLE) is not None)
+
+    def _follow_provider(self, exchange: Exchange, *, bills_whole: bool) -> None:
+        """Adopt a provider gateway's decision on whether a stream is read on after a hang-up.
+
+        The decision is remembered, because the next client may leave before the response's headers.
+        """
+        meter, known = exchange.usage, self.journal.hops_billing_whole
+        if not (bills_whole or known) or not isinstance(meter, TokenMeter) or not meter.streams:
+            return
+        if bills_whole:
+            known.add((exchange.cluster, exchange.model))
+        else:
+            known.discard((exchange.cluster, exchange.model))
+        tariff = self.journal.tariff_of(exchange)
+        if tariff is None:
+            exchange.outlives_client = bills_whole and self._has_quota_price(exchange, meter)
+        elif tariff.spending.read_after_hang_up is None:
+            exchange.outlives_client = bills_whole and not meter.is_free_upstream
 
     def on_write_off(self, exchange: Exchange) -> None:
         self.journal.write_off(exchange)
@@ -381,7 +479,7 @@ class Usage(_FilterMetadata):
             prices = _NO_PRICES
         charges: dict[Basis, Charge] = {}
         if prices is not None:
-            charges = final_charges(meter, prices, self._wall(), cached_share)
+            charges = final_charges(meter, prices, self.wall(), cached_share)
             if prices.is_known or meter.reported_usd is not None:
                 meter.usd = total_usd(charges)
         awaits_price = prices is _NO_PRICES and meter.reported_usd is None
@@ -410,7 +508,7 @@ class Usage(_FilterMetadata):
     def _usage_key(self, exchange: Exchange, *, is_paid: bool) -> UsageKey:
         key_id = "" if exchange.api_key is None else exchange.api_key[:_KEY_ID_BYTES].hex()
         tenant = PROBES if exchange.is_probe else exchange.tenant or ""
-        return UsageKey(day_of(self._wall()), tenant, key_id, exchange.model or "", is_paid)
+        return UsageKey(day_of(self.wall()), tenant, key_id, exchange.model or "", is_paid)
 
     def _tariff_in_force(self, exchange: Exchange) -> Tariff | Response:
         """Return the prices and caps of the attempt's upstream in the latest configuration.
@@ -431,6 +529,15 @@ class Usage(_FilterMetadata):
                     if tariff is not None and applies:
                         return tariff
         return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
+
+
+def _billing_whole(options: Options, clusters: Mapping[str, Cluster]) -> frozenset[str]:
+    """Return the clusters whose host, or whose `url` in *options*, bills a whole stream after a hang-up."""
+    hosts = [(name, cluster.authority) for name, cluster in clusters.items()]
+    hosts += [
+        (each.cluster, (each.url or "").partition("//")[2].partition("/")[0]) for each in options.upstreams
+    ]
+    return frozenset(name for name, host in hosts if bills_whole_streams(host))
 
 
 def _billed_as(exchange: Exchange, tariff: Tariff | None, *, awaits_price: bool) -> str:

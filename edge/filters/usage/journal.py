@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -51,6 +51,7 @@ class Journal:
     cost_reporters: the upstreams that have reported a cost above 0.
     recent_prompts: checksums of the prompts that the upstreams probably have in their prompt caches.
     usage_requests: which upstreams refuse to report usage.
+    hops_billing_whole: the clusters and models whose provider gateway has said that they bill whole streams.
     save_soon: asks for a save to the usage file; None until the gateway runs.
     """
 
@@ -63,6 +64,7 @@ class Journal:
         self.cost_reporters: set[Payee] = set()
         self.recent_prompts = RecentPrompts()
         self.usage_requests = UsageRequests()
+        self.hops_billing_whole: set[tuple[str | None, str | None]] = set()
         self.save_soon: Callable[[], None] | None = None
         self._begun: dict[Exchange, Tariff | None] = {}
         self._waiting: dict[Exchange, _Waiter] = {}
@@ -82,6 +84,11 @@ class Journal:
         return bool(
             self._entries.rows or self.tariffs or self._waiting or self._running or self._next_readers
         )
+
+    @property
+    def unsaved(self) -> Mapping[UsageKey, Amounts]:
+        """What the usage file lacks."""
+        return self._entries.rows
 
     def is_capped(self, claim: Claim) -> bool:
         """Return whether a spending cap of the claim's upstream or account was used up at the last save.

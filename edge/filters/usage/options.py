@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 
 from pydantic import Field
@@ -11,9 +12,11 @@ from edge.config.problems import Path, did_you_mean
 from edge.config.spending import Billing, Budgets, Caps, Spending
 from edge.config.strict import StrictModel, rule
 from edge.config.values import Name
+from edge.config.vendors import find_listing, unknown_deployment, vendor_id
 from edge.filters.context import FilterConfigError
 from edge.money.prices.price_list import PriceList, UnknownPrice, find_prices
 from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Tariff, TenantBudgets, upstream_name
+from edge.wire.pool import Cluster
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
 
@@ -55,7 +58,7 @@ class PaidModel(Spending):
 
     input_price, output_price, cache_read_price, cache_write_price, long_cache_write_price: USD per million
         tokens, as in `upstreams[].spending`.
-    usd_per_day, usd_per_month, account, read_after_hang_up: as in `upstreams[].spending`.
+    usd_per_day, usd_per_month, account, listed_as, read_after_hang_up: as in `upstreams[].spending`.
     request_usage: ask them for the usage of streams.
     """
 
@@ -79,11 +82,14 @@ class Options(StrictModel):
     usd_per_day, usd_per_month: the USD that each tenant may spend at priced upstreams: a number, or numbers
         by tenant with a `default`. Null in that mapping is unlimited.
     spend_path: the path at which a GET tells the client its tenant's spend and budgets.
-    free_clusters: `external` clusters whose tokens do not count as paid.
-    allow_background: false refuses `background: true` at a paid API or a priced server. Such a response
+    free_clusters: `external` clusters that are free. A tenant with a budget gets no other without a price.
+    priced_only: record only the requests that have a price, which spares a provider gateway's CPU.
+    provider_caps: false declares that `file` does not last, or that other gateways serve the same backends
+        without a `store`. A provider gateway then refuses the backends whose InferenceProvider has a cap.
+    allow_background: accept `background: true` at a paid API or a priced server. Such a response
         reports no usage unless it streams, so it is booked at its whole output limit.
-    on_store_failure: while the `store` is down, `local` goes on from the last known spend, and `reject` sends
-        no request that is under a limit in USD.
+    on_store_failure: while the `store` is down, `local` lets each gateway spend its share of what was left,
+        and `reject` sends no request that is under a limit in USD.
     """
 
     file: FilePath | None = None
@@ -98,7 +104,9 @@ class Options(StrictModel):
     usd_per_month: Budgets = None
     spend_path: Annotated[str, Field(pattern=r"^/[!-~]{0,255}$")] | None = None
     free_clusters: list[Text] = Field(default_factory=list, max_length=10_000)
-    allow_background: bool = True
+    priced_only: bool = False
+    provider_caps: bool = True
+    allow_background: bool = False
     on_store_failure: Literal["local", "reject"] = "local"
 
     @rule
@@ -106,6 +114,8 @@ class Options(StrictModel):
         for name in ("paid", "upstreams", "spend_path"):
             if getattr(self, name) and self.file is None:
                 raise ValueError(f"{name} needs file, or a restart would forget what was spent")
+        if self.file is None and read_budgets(self).are_set:
+            raise ValueError("a budget needs file, or a restart would forget what was spent")
 
     @rule
     def _check_repeats(self) -> None:
@@ -117,11 +127,13 @@ def read_budgets(options: Options) -> TenantBudgets:
     return TenantBudgets(options.usd_per_day or {}, options.usd_per_month or {})
 
 
-def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
+def read_tariffs(
+    options: Options, clusters: Mapping[str, Cluster] | None = None
+) -> dict[tuple[str, str], Tariff]:
     """Return each priced upstream's tariff (its prices and spending caps), by cluster and model.
 
-    The entries of the `paid` option have the cluster `ANY_EXTERNAL`. Raises FilterConfigError for an unknown
-    price or account.
+    The entries of the `paid` option have the cluster `ANY_EXTERNAL`. An entry without a `url` gets its vendor
+    from its host in *clusters*. Raises FilterConfigError for an unknown price or account.
     """
     budgets = read_budgets(options)
     tariffs = {}
@@ -130,7 +142,7 @@ def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
             ANY_EXTERNAL,
             Payee(model, ANY_EXTERNAL),
             spending,
-            _prices(spending, None, [model], "priced", ("paid", model)),
+            _prices(spending, None, [spending.listed_as or model], "priced", ("paid", model)),
             options.output_limits.get(model),
             spending.request_usage,
             account_caps=_account_caps(options, spending, ("paid", model)),
@@ -138,11 +150,14 @@ def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
         )
     for at, each in enumerate(options.upstreams):
         path = ("upstreams", at, "spending")
-        tariffs[each.cluster, each.model] = Tariff(
+        url = each.url or _url_of((clusters or {}).get(each.cluster))
+        names = [each.spending.listed_as] if each.spending.listed_as else each.listed_as
+        vendor = vendor_id(url)
+        tariff = Tariff(
             each.cluster,
             Payee(each.model, each.billed_as or upstream_name(each.cluster, each.model)),
             each.spending,
-            _prices(each.spending, each.url, each.listed_as or [each.model], each.billing, path),
+            _prices(each.spending, each.url, names or [each.model], each.billing, path),
             each.output_limit,
             each.request_usage,
             _account_caps(options, each.spending, path),
@@ -150,8 +165,18 @@ def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
             each.fixed_params,
             is_known_to_bill=each.billing != "unknown",
             default_params=each.default_params,
+            vendor=vendor,
+            # Cohere bills search units, and reports no tokens.
+            prices_reranking=vendor != "cohere" or find_listing(url, names or [each.model]) is not None,
         )
+        if vendor == "azure" and tariff.has_cap and each.spending.needs_listing and not names:
+            raise FilterConfigError(unknown_deployment(each.model), *path)
+        tariffs[each.cluster, each.model] = tariff
     return tariffs
+
+
+def _url_of(cluster: Cluster | None) -> str | None:
+    return None if cluster is None or cluster.tls is None else f"https://{cluster.authority}/"
 
 
 def _prices(spending: Spending, url: str | None, names: list[str], billing: Billing, path: Path) -> PriceList:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple
 
-from edge.config.spending import Caps, Spending
+from edge.config.spending import Caps, Spending, limits_anyone
 from edge.money.prices.price_list import PriceList
 
 ANY_EXTERNAL: Final = ""
@@ -71,7 +71,7 @@ class TenantBudgets:
     @property
     def are_set(self) -> bool:
         """Whether the configuration has any budget."""
-        return bool(self.per_day or self.per_month)
+        return limits_anyone(self.per_day) or limits_anyone(self.per_month)
 
     def of(self, tenant: str) -> Caps:
         """Return the daily and monthly budget of *tenant*."""
@@ -97,6 +97,8 @@ class Tariff:
         fixed_params: The operator's request fields that change the cost; None for a dropped one.
         is_known_to_bill: True if the upstream is known to charge; False for a server that may be self-hosted.
         default_params: The fields that change the cost, and that a request gets unless it has its own.
+        vendor: The ID in `genai-prices` of the vendor at the upstream's URL; empty if it is unknown.
+        prices_reranking: False if the vendor bills reranking in units that the prices cannot express.
     """
 
     cluster: str
@@ -110,6 +112,8 @@ class Tariff:
     fixed_params: Mapping[str, object] = field(default_factory=dict)
     is_known_to_bill: bool = True
     default_params: Mapping[str, object] = field(default_factory=dict)
+    vendor: str = ""
+    prices_reranking: bool = True
 
     @property
     def account(self) -> str:

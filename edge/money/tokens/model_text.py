@@ -31,6 +31,9 @@ _UNFINISHED: Final = ("queued", "in_progress")
 _REASONING_TYPES: Final = ("reasoning", "thinking", "redacted_thinking", "thinking_delta", "signature_delta")
 _REASONING_MEMBERS: Final = ("reasoning", "reasoning_content", "reasoning_details")
 _TOOL_INPUT_ENDINGS: Final = ("_call_arguments.delta", "_call_input.delta", "_call_code.delta")
+_RAW_REASONING_EVENTS: Final = ("response.reasoning_text.delta", "response.reasoning.delta")
+_SUMMARISING_MAKERS: Final = ("anthropic", "google", "openai")  # as in the `format` of `reasoning_details`
+_REASONING_COPIES: Final = ("reasoning_details", "thinking_blocks")  # relays repeat the text in these
 
 # What a stream event shows about the model's tool calls. They are numbers, because each event is checked.
 NO_TOOL_CALL: Final = 0
@@ -124,6 +127,29 @@ def shows_reasoning(event: Event) -> bool:
     return isinstance(part, dict) and part.get("type") in _REASONING_TYPES
 
 
+def is_raw_reasoning(event: Event) -> bool:
+    """Return whether an event that `shows_reasoning` has the model's own words, and not a summary of them.
+
+    Anthropic's thinking blocks count as summaries, because nothing in them says whether they are.
+    """
+    if event.choices is None:
+        return event.type in _RAW_REASONING_EVENTS
+    for choice in event.choices:  # noqa: SIM110 - mypyc compiles a loop, and not a generator
+        if _is_marked_as_summary(choice.delta):
+            return False
+    return True
+
+
+def _is_marked_as_summary(delta: object) -> bool:
+    if not isinstance(delta, dict):
+        return False
+    details = delta.get("reasoning_details")
+    for detail in details if isinstance(details, list) else []:
+        if _type_of(detail) != "reasoning.text" or str(detail.get("format")).startswith(_SUMMARISING_MAKERS):
+            return True
+    return bool(delta.get("thinking_blocks"))
+
+
 def tool_call_step(event: Event) -> int:
     """Return whether a stream event opens, continues or closes a tool call, as one of the constants above.
 
@@ -178,6 +204,8 @@ def _delta_bytes(delta: object) -> int:
         content = delta.get("content")
         if isinstance(content, str):
             return _size(content)
+    if isinstance(delta, dict) and (delta.get("reasoning") or delta.get("reasoning_content")):
+        delta = {name: value for name, value in delta.items() if name not in _REASONING_COPIES}
     return text_tokens(delta, 1)
 
 

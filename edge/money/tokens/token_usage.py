@@ -14,6 +14,7 @@ from edge.money.tokens.model_text import (
     OPENS_TOOL_CALL,
     body_tokens,
     event_bytes,
+    is_raw_reasoning,
     shows_reasoning,
     tool_call_step,
 )
@@ -59,8 +60,8 @@ class UsageReader(BodyObserver):
     tokens: the (prompt, output) counts last reported. The prompt includes `cache_read` and `cache_write`.
     long_cache_write: the part of `cache_write` that lasts an hour or more.
     reported_usd: the cost, if the API reported one.
-    is_priced_upstream, is_free_upstream: set by the `usage` filter if the upstream may bill, or is known
-    free.
+    is_priced_upstream, is_free_upstream, is_known_vendor: set by the `usage` filter if the upstream may bill,
+        is known to be free, or has a known vendor's URL.
     report_texts: for pricing, the body, or the first and the last event that have usage.
     plain_ending: for pricing, the end of a body that is not JSON, such as subtitles.
     was_scanned: True if the usage was in a body or event too large to keep, so that only `usage` is known.
@@ -70,6 +71,9 @@ class UsageReader(BodyObserver):
     is_object: True if the body is a JSON object.
     has_begun: True once the body has more than whitespace and comment lines.
     is_answering: True if the stream has had answer text, and no reasoning since. Needs `bytes_per_token`.
+    may_hide_reasoning: True before any output, and during a summary of reasoning. Needs `bytes_per_token`.
+    hidden_s, summary_bytes: since the last report, the seconds in which reasoning may have been hidden, which
+        a meter adds up, and the bytes of the summaries.
     open_tool_calls: the tool calls that the stream has begun and not ended. Needs `bytes_per_token`.
     is_done: True once the stream's last event, `[DONE]`, has arrived. Clients often leave right after it.
         Reliable only with `bytes_per_token`.
@@ -87,6 +91,7 @@ class UsageReader(BodyObserver):
         self.reported_usd: float | None = None
         self.is_priced_upstream = False
         self.is_free_upstream = False
+        self.is_known_vendor = False
         self.was_scanned = False
         self.plain_ending = b""
         self.report_texts: list[bytes] = []
@@ -95,6 +100,9 @@ class UsageReader(BodyObserver):
         self.unreported: int | None = None
         self.has_begun = False
         self.is_answering = False
+        self.may_hide_reasoning = True
+        self.hidden_s = 0.0
+        self.summary_bytes = 0
         self.open_tool_calls = 0
         self.is_done = False
         self.has_other_model = False
@@ -275,8 +283,12 @@ class UsageReader(BodyObserver):
         step = tool_call_step(event)
         if shows_reasoning(event):
             self.is_answering = False
+            self.may_hide_reasoning = not is_raw_reasoning(event)
+            if self.may_hide_reasoning and size:
+                self.summary_bytes += max(size, self.bytes_per_token)  # an event counts as a token at least
         elif size:
             self.is_answering = True
+            self.may_hide_reasoning = False
         if step == NO_TOOL_CALL:
             if size:
                 self.open_tool_calls = 0
@@ -285,6 +297,7 @@ class UsageReader(BodyObserver):
         elif step == OPENS_TOOL_CALL or not self.open_tool_calls:
             self.open_tool_calls += 1
             self.is_answering = True
+            self.may_hide_reasoning = False
 
     def _report_scanned(self, scanner: UsageScanner) -> None:
         if scanner.found:
@@ -331,7 +344,8 @@ class UsageReader(BodyObserver):
         if prompt or output:  # servers that do not count send zeros
             if self.tokens is None or output > self.tokens[1] or not self.has_final_report:
                 if output:
-                    self._text_bytes = self._text_events = 0
+                    self._text_bytes = self._text_events = self.summary_bytes = 0
+                    self.hidden_s = 0.0
                 self.unreported = 0 if output else self.unreported or 0
             self._reported, self.tokens = usage, (prompt, output)
             self.cache_read, self.cache_write = cache_read, cache_write

@@ -106,5 +106,7 @@ class ResponseIdCodec:
                 plain = cipher.decrypt(sealed, associated)
                 names, *marks = plain[_TAG_BYTES:].decode().split("\n")
                 own_id, _, model = names.partition(" ")
+                if not is_path_safe(own_id):  # never issued: under a public key, anyone can seal any text
+                    return None
                 return StoredResponse(plain[:_TAG_BYTES], own_id, model, tuple(marks))
         return None

@@ -84,6 +84,8 @@ def _ask_gateway(snapshot: Snapshot, name: str, config: Path, now: datetime) -> 
         if name == "edge":
             snapshot.edge_url = _url_of(settings["listeners"][0])
             _add_public_side(snapshot, settings, config.parent, now)
+        else:
+            _add_unenforced_caps(snapshot, settings, config)
         address = str(settings["admin"]["address"])
         readiness = str(settings["admin"].get("readiness_address"))
     except (FileNotFoundError, KeyError):  # the site has no such gateway, or it has no admin port
@@ -130,6 +132,20 @@ def _add_public_side(snapshot: Snapshot, settings: Mapping[str, Any], folder: Pa
         with suppress(OSError):  # the gateway reports a file that it cannot read
             add_certificate(snapshot, str(folder / name), (folder / name).read_bytes(), now)
     add_key_sharing(snapshot, settings)
+
+
+def _add_unenforced_caps(snapshot: Snapshot, settings: Mapping[str, Any], config: Path) -> None:
+    """Add a problem for each capped API that the provider gateway refuses, because it keeps no books."""
+    filters = [entry for chain in settings["filter_chains"] for entry in chain["filters"]]
+    if any(entry["filter"] == "usage" and entry.get("file") for entry in filters):
+        return
+    for provider in snapshot.providers:
+        if provider.spec.spending is not None and provider.spec.spending.has_cap:
+            line = f"- {{filter: usage, file: {layout.PROVIDER_USAGE_FILE}, priced_only: true}}"
+            snapshot.problems.append(
+                f"{provider.metadata.name} is not served, because nothing counts its cap: in {config}, add "
+                f"`{line}` after provider_route, and create its folder"
+            )
 
 
 def _add_limits(snapshot: Snapshot, gateway: tuple[str, str], status: GatewayStatus | None) -> None:

@@ -110,7 +110,7 @@ def _own_verdict(failing: dict[str, str], drain: str) -> Verdict:
     for kind in ("ModelsDiscovered", "SpecHonoured"):
         if kind in failing:
             return Verdict("degraded", failing[kind])
-    return Verdict("ok", failing.get("MetricsRead", ""))
+    return Verdict("ok", "; ".join(failing[kind] for kind in ("Shared", "MetricsRead") if kind in failing))
 
 
 def _gossiped_offers(provider: GossipedProvider, site: str) -> Iterator[Offer]:

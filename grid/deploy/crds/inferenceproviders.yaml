@@ -96,6 +96,42 @@ spec:
                       minimum: 0
                       maximum: 4294967295
                       nullable: true
+                    prices:
+                      description: Its prices, in place of those in `spending`.
+                      type: object
+                      required:
+                      - inputPrice
+                      - outputPrice
+                      properties:
+                        inputPrice:
+                          description: USD per million prompt tokens.
+                          type: number
+                          minimum: 0
+                          maximum: 1000000.0
+                        outputPrice:
+                          description: USD per million generated tokens.
+                          type: number
+                          minimum: 0
+                          maximum: 1000000.0
+                        cacheReadPrice:
+                          description: USD per million prompt tokens read from a cache; inputPrice if unset.
+                          type: number
+                          minimum: 0
+                          maximum: 1000000.0
+                          nullable: true
+                        cacheWritePrice:
+                          description: USD per million prompt tokens written to a cache; inputPrice if unset.
+                          type: number
+                          minimum: 0
+                          maximum: 1000000.0
+                          nullable: true
+                        longCacheWritePrice:
+                          description: The same for a cache that lasts an hour or more; cacheWritePrice if unset.
+                          type: number
+                          minimum: 0
+                          maximum: 1000000.0
+                          nullable: true
+                      nullable: true
               modelDiscovery:
                 description: Makes the provider also offer the models that its server lists, in addition to those
                   in `models`.
@@ -271,6 +307,61 @@ spec:
                     description: USD per million output tokens; informational only.
                     type: number
                     default: 0.0
+                nullable: true
+              spending:
+                description: The provider's prices, which edges use for budgets, and the caps that its provider
+                  gateway enforces. A cap covers all its models and all edges together. Days and months begin at
+                  00:00 UTC.
+                type: object
+                required:
+                - inputPrice
+                - outputPrice
+                properties:
+                  inputPrice:
+                    description: USD per million prompt tokens.
+                    type: number
+                    minimum: 0
+                    maximum: 1000000.0
+                  outputPrice:
+                    description: USD per million generated tokens.
+                    type: number
+                    minimum: 0
+                    maximum: 1000000.0
+                  cacheReadPrice:
+                    description: USD per million prompt tokens read from a cache; inputPrice if unset.
+                    type: number
+                    minimum: 0
+                    maximum: 1000000.0
+                    nullable: true
+                  cacheWritePrice:
+                    description: USD per million prompt tokens written to a cache; inputPrice if unset.
+                    type: number
+                    minimum: 0
+                    maximum: 1000000.0
+                    nullable: true
+                  longCacheWritePrice:
+                    description: The same for a cache that lasts an hour or more; cacheWritePrice if unset.
+                    type: number
+                    minimum: 0
+                    maximum: 1000000.0
+                    nullable: true
+                  usdPerDay:
+                    description: The most to spend in a day; unlimited if unset.
+                    type: number
+                    minimum: 0
+                    maximum: 1000000000.0
+                    nullable: true
+                  usdPerMonth:
+                    description: The most to spend in a calendar month; unlimited if unset.
+                    type: number
+                    minimum: 0
+                    maximum: 1000000000.0
+                    nullable: true
+                  readAfterHangUp:
+                    description: Whether gateways read a stream to its end after its client has left. If unset,
+                      they do at the vendors that are known to bill the whole answer.
+                    type: boolean
+                    nullable: true
                 nullable: true
               healthCheck:
                 description: The operator's HTTP health check of the provider.
@@ -622,7 +713,7 @@ spec:
                   type: string
                 nullable: true
               conditions:
-                description: Ready, SpecHonoured, ModelsDiscovered, MetricsRead and OpenToNewWork.
+                description: Ready, SpecHonoured, ModelsDiscovered, MetricsRead, OpenToNewWork and Shared.
                 type: array
                 default: []
                 items:

@@ -11,6 +11,7 @@ import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
+from grid.contract.names import LABEL_ONLY_SITE
 from grid.contract.overlay import is_identifier
 from grid.crd.durations import seconds
 from grid.crd.network import SCRAPE_EVERY_S, GridNetwork
@@ -20,6 +21,7 @@ from grid.crd.site import GridSite
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
 from grid.mesh.state_codec import is_publishable
 from grid.reconcile.decide.messages import NO_TLS
+from grid.reconcile.decide.paid_apis import declared_prices, spending_error, why_not_shared
 from grid.reconcile.observed_state import DiscoveredModels, ObservedState
 from grid.reconcile.provider_settings import (
     CATEGORIES,
@@ -50,6 +52,7 @@ class ProviderState:
         served_models: The model names that the provider's server lists, or None if they are unknown.
         discovered: The models that modelDiscovery found, or None if it is not enabled.
         metrics_error: Why the provider's metricsConfig is ignored, or None.
+        not_shared: Why a paid API is offered only to its own site, or "".
     """
 
     provider: InferenceProvider
@@ -65,6 +68,7 @@ class ProviderState:
     served_models: frozenset[str] | None = None
     metrics_error: SettingsError | None = None
     discovered: DiscoveredModels | None = None
+    not_shared: str = ""
 
     @property
     def is_usable(self) -> bool:
@@ -76,7 +80,21 @@ def evaluate_providers(observed: ObservedState) -> list[ProviderState]:
     """Return the state of every local InferenceProvider."""
     networks = {network.metadata.name: network for network in observed.networks}
     sites = {name: observed.sites_of(name) for name in networks}
-    return [evaluate_provider(provider, networks, sites, observed) for provider in observed.providers]
+    states = [evaluate_provider(provider, networks, sites, observed) for provider in observed.providers]
+    return [_kept_at_its_site(state, networks, observed) for state in states]
+
+
+def _kept_at_its_site(
+    state: ProviderState, networks: Mapping[str, GridNetwork], observed: ObservedState
+) -> ProviderState:
+    """Restrict a paid API to its own site, if only that site's edge caps it."""
+    for at, capacity in enumerate(state.capacities):
+        if why := why_not_shared(state.provider, capacity, networks[capacity.network], observed):
+            capacities = list(state.capacities)
+            access = tuple(sorted((*capacity.access, (LABEL_ONLY_SITE, capacity.site))))
+            capacities[at] = replace(capacity, access=access)
+            state = replace(state, capacities=tuple(capacities), not_shared=why)
+    return state
 
 
 def evaluate_provider(
@@ -104,7 +122,7 @@ def evaluate_provider(
             provider, ProviderPhase.PENDING, "NoMatchingSite", "no GridSite matches siteSelector"
         )
     interval_s = seconds(networks[reference].spec.metrics_refresh_interval, SCRAPE_EVERY_S)
-    error = settings_error(provider, observed.namespace)
+    error = settings_error(provider, observed.namespace) or spending_error(provider, networks[reference])
     if error is None:
         return _probed_state(provider, matching, observed, interval_s)
     phase = ProviderPhase.UNAVAILABLE
@@ -307,6 +325,7 @@ def _capacity(
         learned_concurrency=reading.learned_concurrency if reading and not spec.max_concurrency else 0,
         waiting=reading.waiting if reading else None,
         running=reading.running if reading else 0,
+        prices=declared_prices(provider),
     )
 
 

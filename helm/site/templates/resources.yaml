@@ -49,6 +49,14 @@
 {{- $service := printf "%s/%s:8443" $namespace .Values.provider.name }}
 {{- if not (has .Values.operator.gatewayService (list "" $service)) }}{{ fail (print "set operator.gatewayService to " $service) }}{{ end }}
 {{- $_ = set $spec "providerGateway" (dict "name" .Values.provider.name "namespace" $namespace) }}
+{{- $keepsCaps := and (.Values.provider.persistence).enabled (include "gateway.countsTogether" (dict "Values" .Values.provider)) }}
+{{- range $name, $provider := .Values.inferenceProviders }}
+{{- $spending := $provider.spending | default dict }}
+{{- $isUncapped := and (kindIs "invalid" $spending.usdPerDay) (kindIs "invalid" $spending.usdPerMonth) }}
+{{- if not (or $keepsCaps $isUncapped) }}
+{{- fail (printf "inferenceProviders.%s.spending has a cap, which the provider gateway must count: set `provider: {persistence: {enabled: true}, replicas: 1}`, or provider.config.store in place of replicas" $name) }}
+{{- end }}
+{{- end }}
 {{- $role = empty $refs | ternary "provider" "combined" }}
 {{- end }}
 {{- $spec = mergeOverwrite $spec (omit .Values.gridNetwork "gatewayRefs") }}

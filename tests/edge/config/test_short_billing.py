@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from edge.config.expand import LoadContext
-from edge.config.short_billing import billed_models, billing_warnings
+from edge.config.short_billing import billed_models, unknown_prices
 from edge.config.short_form import ShortForm
 from edge.config.short_upstreams import find_upstreams
 
@@ -36,37 +36,60 @@ def entries_of(short):
 
 
 def read(server, role="servers", **settings):
-    """Return a server's entry in the `usage` filter, and the warnings."""
+    """Return a server's entry in the `usage` filter, and the errors."""
     model = {"name": "gpt-4.1", "servers": [OWN]} | {role: [server] if role == "servers" else server}
     short = short_form([model], **settings)
     (entry,) = entries_of(short) or [{}]
-    return entry, [text for _, text in billing_warnings(short)]
+    return entry, [text for _, text in unknown_prices(short)]
+
+
+FREE_LINE = "`spending: {input_price: 0, output_price: 0}`"
+AZURE_V1 = OPENAI | {"url": "https://team.openai.azure.com/openai/v1"}
 
 
 @pytest.mark.parametrize(
-    ("role", "server", "without_budget", "with_budget", "assumed"),
+    ("role", "server", "without_budget", "with_budget"),
     [
-        ("servers", {"url": OWN}, None, None, None),
-        ("servers", {"url": OWN} | PRICES, "priced", "priced", None),
-        ("servers", OPENAI, "if_listed", "priced", None),
-        ("servers", {"url": OPENAI["url"]}, "if_listed", "if_listed", None),
-        ("servers", TOGETHER, "if_listed", "if_listed", None),
-        ("servers", OPENAI | OWN_CA, "if_listed", "if_listed", None),
-        ("fallback", OPENAI | OWN_CA, "if_listed", "priced", None),
-        ("servers", OPENAI | OWN_CA | {"model": "new"}, "if_listed", "if_listed", "no listed price"),
-        ("servers", RELAY, "unknown", "if_listed", "assumed to bill openai's prices"),
-        ("servers", RELAY | {"model": "ours"}, "unknown", "unknown", "assumed to be free"),
-        ("servers", RELAY | OWN_CA, "unknown", "unknown", "assumed to be free"),
-        ("servers", PLAIN_RELAY, "unknown", "unknown", "assumed to be free"),
-        ("fallback", PLAIN_RELAY, "unknown", "if_listed", "assumed to bill openai's prices"),
+        ("servers", {"url": OWN}, None, None),
+        ("servers", {"url": OWN} | PRICES, "priced", "priced"),
+        ("servers", OPENAI, "if_listed", "priced"),
+        ("servers", {"url": OPENAI["url"]}, "if_listed", "priced"),
+        ("servers", TOGETHER, "if_listed", "priced"),
+        ("fallback", OPENAI | OWN_CA, "if_listed", "priced"),
+        ("servers", RELAY | PRICES, "priced", "priced"),
+        ("servers", AZURE_V1 | PRICES, "priced", "priced"),
+        ("servers", AZURE_V1 | {"spending": {"listed_as": "gpt-4o"}}, "priced", "priced"),
     ],
 )
-def test_who_bills(role, server, without_budget, with_budget, assumed):
-    entry, warnings = read(server, role)
-    assert (entry.get("billing"), warnings) == (without_budget, [])
-    entry, warnings = read(server, role, usd_per_day=5)
-    assert entry.get("billing") == with_budget
-    assert [assumed in warning for warning in warnings] == ([True] if assumed else [])
+def test_who_bills(role, server, without_budget, with_budget):
+    for settings, billing in (({}, without_budget), ({"usd_per_day": 5}, with_budget)):
+        entry, errors = read(server, role, **settings)
+        assert (entry.get("billing"), errors) == (billing, [])
+
+
+@pytest.mark.parametrize(
+    ("role", "server", "line"),
+    [
+        ("servers", RELAY, FREE_LINE),
+        ("servers", RELAY | OWN_CA, FREE_LINE),
+        ("servers", PLAIN_RELAY, FREE_LINE),
+        ("fallback", {"url": "http://127.0.0.1:2"}, FREE_LINE),
+        ("servers", AZURE_V1, "`spending: {listed_as: gpt-4.1}`"),
+        ("servers", AZURE_V1 | {"spending": {"input_price": 1}}, "`spending: {listed_as: gpt-4.1}`"),
+        ("fallback", azure("2024-10-21"), "`spending: {listed_as: gpt-4o}`"),
+    ],
+)
+def test_a_budget_needs_no_guess(role, server, line):
+    assert read(server, role)[1] == read(server, role, usd_per_day={"default": None})[1] == []
+    (error,) = read(server, role, usd_per_day=5)[1]
+    assert line in error
+
+
+def test_a_cap_at_azure_needs_the_deployed_model():
+    assert read(AZURE_V1 | {"spending": {"usd_per_day": 5}})[1]
+    assert read(AZURE_V1 | {"spending": {"account": "a"}}, accounts={"a": {"usd_per_day": 5}})[1]
+    entry, errors = read(azure("2024-10-21") | {"spending": {"usd_per_day": 5, "listed_as": "gpt-5"}})
+    assert (entry["listed_as"], errors) == (["gpt-5"], [])
 
 
 @pytest.mark.parametrize(

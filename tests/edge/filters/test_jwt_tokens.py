@@ -18,6 +18,8 @@ KEY, OTHER_KEY = [
 ]
 EXPIRY = int(time.time()) + 86_400
 VERIFIED = {"required_claims": [{"claim": ["email", "verified"], "any_of": [True]}]}
+BY_EMAIL = {"tenant_claim": "email"}
+ANY_ADDRESS = {"required_claims": [{"claim": "email_verified", "any_of": [True, False]}]}
 GROUPS = {"tenant_map": [{"value": "ml", "tenant": "research"}, {"value": "all", "tenant": "staff"}]}
 
 
@@ -36,6 +38,12 @@ def verify(*, jwks=(KEY,), kid="a", header=None, key_age_s=0.0, late_s=-60.0, se
     ("given", "tenant_or_reason"),
     [
         ({}, "alice"),
+        ({"settings": BY_EMAIL, "email": "a@b.c"}, "a@b.c"),
+        ({"settings": BY_EMAIL, "email": "a@b.c", "email_verified": True}, "a@b.c"),
+        ({"settings": BY_EMAIL, "email": "a@b.c", "email_verified": False}, "EMAIL_UNVERIFIED"),
+        ({"settings": BY_EMAIL, "email": "a@b.c", "email_verified": "false"}, "EMAIL_UNVERIFIED"),
+        ({"settings": BY_EMAIL | ANY_ADDRESS, "email": "a@b.c", "email_verified": False}, "a@b.c"),
+        ({"email_verified": False}, "alice"),
         ({"iss": "https://other.example.com"}, "UNKNOWN_ISSUER"),
         ({"aud": "other"}, "WRONG_AUDIENCE"),
         ({"aud": None}, "WRONG_AUDIENCE"),

@@ -18,7 +18,7 @@ from edge.money.periods import day_of
 from edge.money.runs import start_run
 from edge.money.shares import Item
 from edge.money.storage.usage_file import Amounts, UsageKey, writing
-from tests.edge.kit.redis_servers import PATIENT, USES_100, front, quota_config, redis_server
+from tests.edge.kit.redis_servers import PATIENT, USES_100, front, json_reply, quota_config, redis_server
 from tests.edge.kit.usage_files import add_usage
 from tests.kit.backends import backend
 from tests.kit.eventually import soon
@@ -183,7 +183,7 @@ async def test_a_store_that_refuses_only_spend_or_keys_is_reported_as_down(servi
     service.store.call("ACL", "SETUSER", "default", f"-{command}")
     (gateway,) = await service.start("a", store=SHARED_KEYS, admin={"address": "127.0.0.1:0"})
     await soon(lambda: service.store.call("EXISTS", "praxis:probe"), "the probe succeeds")
-    assert await gateway.statuses(1) == [200]
+    assert await gateway.statuses(1) == [503 if command == "zrangebyscore" else 200]
     store = (await gateway.admin("/status")).json()["store"]
     assert (store["up"], store["last_failure"]) == (False, "write_refused")
     service.store.call("ACL", "SETUSER", "default", f"+{command}")
@@ -410,7 +410,7 @@ async def test_only_a_new_gateway_with_limits_waits_for_the_spend(service):
     rows = [("old", 100, False), ("unlimited", None, False), ("new", 100, True), ("new", 100, True)]
     for name, budget, waits in rows:
         async with service.gateway(name, usd_per_month=budget, admin={"address": "127.0.0.1:0"}) as gateway:
-            assert await gateway.statuses(1) == [200]
+            assert await gateway.statuses(1) == [503 if waits else 200]
             assert (await gateway.admin("/readyz")).status_code == (503 if waits else 200), name
     service.store.start()
     async with service.gateway("new") as new:
@@ -470,3 +470,45 @@ async def test_a_joining_site_waits_for_a_store_that_is_down(service, has_other_
         assert west.edge.server.lacks_shared_state() is not has_other_keys
         service.store.start()
         await soon(lambda: not west.edge.server.lacks_shared_state(), "it has the keys")
+
+
+@pytest.mark.parametrize(
+    "limit",
+    [
+        {"usd_per_month": 8},
+        {"spending": {"usd_per_day": 8}},
+        {"spending": {"account": "a"}, "accounts": {"a": {"usd_per_month": 8}}},
+    ],
+)
+async def test_in_an_outage_each_gateway_spends_its_share_also_across_a_restart(service, limit):
+    (other,) = await service.start("b", **limit)
+    async with service.gateway("a", **limit) as first:
+        for gateway in (first, other):
+            assert await gateway.statuses(1) == [200]
+            await spent(gateway)
+        assert await spent(first) == await spent(other) == 2
+        service.store.kill()
+        assert await first.statuses(2) == [200, 200]
+    async with service.gateway("a", **limit) as restarted:
+        assert await restarted.statuses(2) == [200, 503]
+        assert await other.statuses(3) == [200] * 3
+        refused = await other.ask()
+        assert (refused.status_code, refused.json()["error"]["code"]) == (503, "upstream_spending_unsaved")
+        assert "x-should-retry" not in refused.headers
+    assert len(service.api.received) == 8
+
+
+async def test_the_owner_of_a_response_is_known_at_every_gateway(service):
+    async def answer(_, wire):
+        await wire.send(json_reply({"id": "resp_own"}))
+
+    service.api = await service.enter_async_context(backend(answer))
+    (service.folder / "b").mkdir()
+    bob = {"tenant": "bob", "sha256": hashlib.sha256(b"bob").hexdigest()}
+    (service.folder / "b/keys.json").write_text(json.dumps({"keys": [ACME, bob]}))
+    first, second = await service.start("ab", usd_per_month=None)
+    assert (await first.ask(path="/v1/responses")).status_code == 200
+    await soon(lambda: service.store.call("KEYS", "praxis:response:*"), "the owner is recorded")
+    for tenant, status in (("bob", 404), ("acme", 200)):
+        reply = await second.ask(tenant, path="/v1/responses", previous_response_id="resp_own")
+        assert reply.status_code == status

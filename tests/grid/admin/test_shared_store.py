@@ -31,7 +31,7 @@ def store(tmp_path_factory):
 @pytest.fixture(scope="module")
 def servers():
     with model_server() as east, model_server() as west:
-        usage = '"usage": {"prompt_tokens": 0, "completion_tokens": 10000000}'  # $4 by the guide
+        usage = '"usage": {"prompt_tokens": 0, "completion_tokens": 10000000}'  # $4
         east.answer = f'{{"id": "resp_1", "from": "east", {usage}}}'
         west.answer = f'{{"id": "resp_1", "from": "west", {usage}}}'
         yield east, west
@@ -48,6 +48,7 @@ def sites(tmp_path_factory, store, servers):
     sharing, budget = blocks("docs/guides/grid/without-kubernetes.md#make-the-edges-one-service", "yaml")
     budget = textwrap.dedent(budget.split("\n", 2)[2])  # the lines that the filter lacks
     paid = provider("paid", "paid-model", backendKind="api_provider", endpoint=servers[0].url)
+    paid["spec"]["spending"] = {"inputPrice": 0.10, "outputPrice": 0.40}
     (folder / "east/resources/paid.yaml").write_text(yaml.safe_dump(paid | {"metadata": {"name": "paid"}}))
     servers[0].models.append("paid-model")
     with ExitStack() as stack:

@@ -33,13 +33,13 @@ VENDOR_GETS = {
 }
 
 
-def short_form(site, own, vendor, usage):
+def short_form(site, own, vendor):
     listen = f"127.0.0.1:{free_port()}"
     fallback = {
         "url": vendor.url,
         "model": "gpt-4.1-mini",
         "api_key_env": "KEY",
-        "spending": usage["paid"]["chat"],
+        "spending": paid_sites.PRICES | {"usd_per_month": 300},
     }
     models = [{"name": "chat", "servers": [own.url], "fallback": fallback}]
     config = site.folder / "short.yaml"
@@ -50,20 +50,18 @@ def short_form(site, own, vendor, usage):
     return f"http://{listen}"
 
 
-def machine(site, _own, _vendor, usage):
-    paid_sites.extend_usage(site.folder / "edge.yaml", usage)
+def machine(site, _own, _vendor):
     site.start()
 
 
-def chart(site, _own, _vendor, usage):
+def chart(site, _own, _vendor):
     """Run the chart's filters in the machine's gateways, with the machine's paths for their files."""
     sites = site.folder.parent / "cluster"
     admin(sites, "init east")
-    del usage["file"]
-    rewrite = yaml.safe_load(paid_sites.blocks(paid_sites.GUIDE, "yaml")[2])
+    rewrite = yaml.safe_load(paid_sites.blocks(paid_sites.GUIDE, "yaml")[1])
     values = {
-        "edge": {"persistence": {"enabled": True}, "filters": [usage]},
-        "provider": {"filters": rewrite},
+        "edge": {"persistence": {"enabled": True}},
+        "provider": {"persistence": {"enabled": True}, "replicas": 1, "filters": rewrite},
     }
     objects = render(sites, "east", values)
     for gateway in ("edge", "provider"):
@@ -108,7 +106,8 @@ def test_who_answers_what_the_vendor_sees_and_who_pays(site, servers, form):
         for name in ("alice", "bob")
     }
     with ExitStack() as stack:
-        url = form(site, own, vendor, paid_sites.add_api(site.folder, vendor.url))
+        paid_sites.add_api(site.folder, vendor.url)
+        url = form(site, own, vendor)
         client = stack.enter_context(site_client(site, url))
         wait_for(lambda: who_answers(client), "own")
         assert [chat(client, keys["bob"]).json()["by"] for _ in range(5)] == ["own"] * 5

@@ -15,6 +15,7 @@ from tests.kit.guides import blocks
 GUIDE = "docs/guides/grid/providers.md#providers-outside-the-grid"
 USD_PER_ANSWER = 2.0
 """A million tokens in and out, at the guide's prices."""
+PRICES = {"input_price": 0.40, "output_price": 1.60}
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -23,6 +24,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         body = json.loads(self.rfile.read(int(self.headers["content-length"])))
+        self.server.stand_in.answers += 1
         headers = {name.lower(): value for name, value in self.headers.items()}
         usage = {"prompt_tokens": 10**6, "completion_tokens": 10**6}
         self.answer(200, {"by": self.server.name, "model": body["model"], "headers": headers, "usage": usage})
@@ -45,6 +47,7 @@ class StandIn:
     def __init__(self, name):
         self.name = name
         self.port = 0
+        self.answers = 0
         self._server = None
         self.start()
         self.url = f"http://127.0.0.1:{self.port}"
@@ -52,6 +55,7 @@ class StandIn:
     def start(self):
         self._server = ThreadingHTTPServer(("127.0.0.1", self.port), _Handler)
         self._server.name = self.name
+        self._server.stand_in = self
         self.port = self._server.server_port
         threading.Thread(target=self._server.serve_forever, args=(0.05,)).start()
 
@@ -74,15 +78,19 @@ def extend_usage(file, options):
     edit_filters(file, lambda filters: next(f for f in filters if f["filter"] == "usage").update(options))
 
 
-def add_api(folder, url):
-    """Add the guide's key, model name and provider to a site's folder. Return the guide's `usage` filter."""
-    secret, usage, rewrite, provider = blocks(GUIDE, "yaml")
+def add_api(folder, url, spending=""):
+    """Add the guide's key, model name and provider to a site's folder. *spending* replaces the guide's."""
+    secret, rewrite, text = blocks(GUIDE, "yaml")
     (folder / "secrets/vendor.yaml").touch(0o600)
     (folder / "secrets/vendor.yaml").write_text(secret)
-    add_filter_after(folder / "provider.yaml", "provider_route", yaml.safe_load(rewrite)[0])
-    with (folder / "resources/providers.yaml").open("a") as file:
-        file.write("---\n" + provider.replace("https://api.openai.com", url))
-    return yaml.safe_load(usage)[0]
+    before = "usage" if "filter: usage" in (folder / "provider.yaml").read_text() else "provider_route"
+    add_filter_after(folder / "provider.yaml", before, yaml.safe_load(rewrite)[0])
+    provider = yaml.safe_load(text.replace("https://api.openai.com", url))
+    if spending is None:
+        del provider["spec"]["spending"]
+    elif spending:
+        provider["spec"]["spending"] = spending
+    (folder / "resources/vendor.yaml").write_text(yaml.safe_dump(provider))
 
 
 @contextmanager

@@ -141,3 +141,10 @@ async def test_a_confined_listener_gives_other_hosts_only_probes_and_metrics(sou
             assert [(await made.request(page.method, page.path)).status_code for page in pages] == statuses
     finally:
         await server.close()
+
+
+@pytest.mark.parametrize(
+    ("path", "status"), [("/livez", 200), ("/metrics", 200), ("/status", 421), ("/x", 421)]
+)
+async def test_only_probes_and_metrics_answer_under_a_name(client, path, status):
+    assert (await client.get(path, headers={"Host": "rebound.example"})).status_code == status

@@ -11,6 +11,7 @@ from grid.crd.provider import ProviderStatus
 from grid.reconcile.actions import Emit, WriteStatus
 from grid.reconcile.decide import messages
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, key_of
+from grid.reconcile.decide.paid_apis import SHARED
 from grid.reconcile.decide.providers import ProviderState
 from grid.reconcile.decide.statuses.reporting import carry_over, event, is_pending, join_names
 from grid.reconcile.observed_state import DiscoveredModels
@@ -64,6 +65,8 @@ def provider_status(
         updates.append(_models_discovered(state.discovered))
     if provider.spec.metrics_config is not None and state.is_usable:
         updates.append(_metrics_read(state, before))
+    if state.not_shared:
+        updates.append(ConditionUpdate(SHARED, holds=False, reason="CappedAtEdge", message=state.not_shared))
     if admitted is not None:
         known = (
             None

@@ -5,14 +5,19 @@ A provider's health and load play no part, so a failover never reloads a gateway
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
+from msgspec import structs
+
 from grid.contract.inference import ALIVE_PATH
+from grid.contract.spending import Prices, prices_of
 from grid.contract.topology import Peer, ProviderRoute, TopologyRejected, Upstream, upstream
 from grid.crd.network_gateways import ClusterEndpoint, ConsumerConfig
 from grid.crd.provider import InferenceProvider
 from grid.mesh.addresses import join, split
+from grid.mesh.model import ProviderCapacity
 from grid.mesh.site_trust import ca_identity
 from grid.reconcile.decide.cluster_names import cluster_claims, cluster_owner
 from grid.reconcile.decide.networks import NetworkContext
@@ -109,7 +114,32 @@ def consumer_clusters(
         elif before and before.site == site:
             # The overlay retains a site that cannot be probed, so keep its last verified address.
             draft.clusters[name] = before
+    _add_prices(draft, context, stored)
     return draft
+
+
+def _add_prices(draft: TopologyDraft, context: NetworkContext, stored: Mapping[str, Upstream]) -> None:
+    """Give each cluster the prices that its providers declare, for the edge's budgets."""
+    behind = defaultdict(list)
+    for capacity in (*context.local, *context.remote):
+        behind[capacity.cluster].append(capacity)
+    for name, cluster in draft.clusters.items():
+        heard = [each for each in behind[name] if cluster.site in ("", each.site)]
+        # After a restart the overlay retains a site's candidates until its gossip arrives.
+        prices = stored[name].prices if not heard and name in stored else model_prices(heard)
+        if prices != cluster.prices:
+            draft.clusters[name] = structs.replace(cluster, prices=prices)
+
+
+def model_prices(providers: Iterable[ProviderCapacity]) -> tuple[Prices, ...]:
+    """Return the declared prices of each model of *providers*; the highest, if several have the model."""
+    found = []
+    for provider in providers:
+        for model in provider.models if provider.prices else ():
+            if prices := prices_of(model, provider.prices):
+                found.append(structs.replace(prices, model=model))
+    found.sort(key=lambda each: (each.model, each.input_price + each.output_price))
+    return tuple({each.model: each for each in found}.values())
 
 
 def _add_site(
@@ -156,6 +186,11 @@ def _add_explicit(
         each.provider for each in context.local if each.cluster == name and not each.has_invalid_settings
     }:
         provider = next(each for each in context.observed.providers if each.metadata.name in local)
-        draft.add_backend(name, provider, namespace, address=address, transport="plaintext")
+        if provider.spec.spending is not None and provider.spec.spending.has_cap:
+            draft.reject(
+                name, RENDER_FAILED, "plaintext would bypass the provider gateway's cap; use mutual_tls"
+            )
+        else:
+            draft.add_backend(name, provider, namespace, address=address, transport="plaintext")
     else:
         draft.add(name, address=address, transport="plaintext")

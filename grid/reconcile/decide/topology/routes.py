@@ -9,16 +9,21 @@ from collections.abc import Container, Iterable, Mapping
 from dataclasses import replace
 from urllib.parse import urlsplit
 
+from msgspec import structs
+
 from grid.contract.digest import stable_id
 from grid.contract.inference import without_endpoint
+from grid.contract.names import LABEL_ONLY_SITE
 from grid.contract.overlay import Admission
+from grid.contract.spending import BackendSpending
 from grid.contract.topology import SHARED_ROUTE, ProviderRoute
 from grid.crd.provider import InferenceProvider
 from grid.mesh.addresses import join
+from grid.mesh.model import ProviderCapacity
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, key_of
 from grid.reconcile.decide.sharing import SharedCandidates, serving_order
-from grid.reconcile.decide.topology.clusters import RENDER_FAILED, TopologyDraft
+from grid.reconcile.decide.topology.clusters import RENDER_FAILED, TopologyDraft, model_prices
 from grid.reconcile.decide.topology.peers import allowed_sites, site_identities
 from grid.scoring.offer import Offer
 
@@ -42,7 +47,10 @@ def provider_routes(
         if capacity.site == observed.site and admission and not capacity.has_invalid_settings:
             provider = providers[capacity.provider]
             allowed = allowed_sites(context, provider)
+            if (LABEL_ONLY_SITE, observed.site) in capacity.access and _can_prove_itself(context):
+                allowed = (observed.site,) if allowed is None or observed.site in allowed else ()
             add_provider(draft, provider, namespace, allowed)
+            _add_spending(draft, provider, capacity)
             callers.update(allowed or ())
             offers += admission.offers
     draft.callers = tuple(site_identities(context, callers))
@@ -56,6 +64,24 @@ def provider_routes(
         draft.routes.append(ProviderRoute(scope + route_id, offer.name, _cluster(offer.provider), offer.kind))
     draft.routes.sort(key=lambda route: route.candidate_id.rpartition("/")[2])
     return draft
+
+
+def _can_prove_itself(context: NetworkContext) -> bool:
+    """Return whether the provider gateway can tell this site's edges from others by their certificate."""
+    site = context.observed.site
+    return site in context.sites and any(site_identities(context, [site]))
+
+
+def _add_spending(draft: TopologyDraft, provider: InferenceProvider, capacity: ProviderCapacity) -> None:
+    spending, backend = provider.spec.spending, draft.clusters.get(_cluster(capacity.provider))
+    if spending is not None and backend is not None:
+        account = f"{capacity.site}/{capacity.provider}"
+        caps = BackendSpending(
+            account, spending.usd_per_day, spending.usd_per_month, spending.read_after_hang_up
+        )
+        draft.clusters[backend.name] = structs.replace(
+            backend, prices=model_prices([capacity]), spending=caps
+        )
 
 
 def _serving_offers(served: Iterable[Offer], offered: Iterable[Offer]) -> dict[str, Offer]:

@@ -49,15 +49,15 @@ def usage(prompt=90, output=7):
         pytest.param(STREAM, [TEXT, b"[DONE]"], LEFT, (100, 30), (100, 30), id="left after the last event"),
         pytest.param(STREAM, [TEXT, usage()], LEFT, (90, 7), (90, 7), id="left after the report"),
         pytest.param(STREAM, [], LEFT, (100, 750), (100, 0), id="left after the headers"),
-        pytest.param(STREAM, [TEXT], LEFT, (100, 750), (100, 30), id="left after text"),
+        pytest.param(STREAM, [TEXT], LEFT, (100, 30), (100, 30), id="left after text"),
         pytest.param(STREAM, [START, *[TEXT] * 31], LEFT, (90, 933), (90, 933), id="at least the text"),
-        pytest.param(STREAM | {"n": 3}, [TEXT], LEFT, (100, 2250), (100, 30), id="each choice is timed"),
+        pytest.param(STREAM | {"n": 3}, [OPENING], LEFT, (100, 2250), (100, 0), id="each choice is timed"),
         pytest.param(STREAM | {"max_tokens": 1}, [TEXT], LEFT, (100, 1), (100, 30), id="at most the limit"),
         pytest.param(STREAM | {"max_tokens": 1}, [START], LEFT, (90, 3), (90, 3), id="at least the report"),
         pytest.param(STREAM | {"max_completion_tokens": 20}, [TEXT], LEFT, (100, 20), (100, 30), id="a limit that may have held"),
-        pytest.param(STREAM | {"max_completion_tokens": 19}, [TEXT], LEFT, (100, 750), (100, 30), id="a limit that was ignored"),
+        pytest.param(STREAM | {"max_completion_tokens": 19}, [TEXT], LEFT, (100, 30), (100, 30), id="a limit that was ignored"),
         pytest.param(STREAM | {"max_completion_tokens": 20}, [TEXT | usage(90, 30)], LEFT, (90, 30), (90, 30), id="a running total near the limit"),
-        pytest.param(STREAM | {"max_completion_tokens": 20}, [TEXT | usage(90, 31)], LEFT, (90, 750), (90, 31), id="one that shows that it was ignored"),
+        pytest.param(STREAM | {"max_completion_tokens": 20}, [TEXT | usage(90, 31)], LEFT, (90, 31), (90, 31), id="one that shows that it was ignored"),
         pytest.param(STREAM, [TEXT | usage()], WHOLE, (90, 7), (90, 7), id="the last running total"),
         pytest.param(STREAM, [TEXT | usage(), b"[DONE]"], LEFT, (90, 7), (90, 7), id="a running total before the end"),
         pytest.param(STREAM, [TEXT | usage()], Cause.RESET, (90, 7), (90, 7), id="broken after a running total"),
@@ -137,10 +137,10 @@ def test_output_that_cannot_be_seen(path, asked, answer, output):
 
 @pytest.mark.parametrize(
     ("has_prices", "is_external", "is_free", "output"),
-    [(True, True, False, 750), (False, True, False, 30), (True, False, False, 30), (True, True, True, 30)],
+    [(True, True, False, 5), (False, True, False, 0), (True, False, False, 0), (True, True, True, 0)],
 )
 def test_a_quotas_prices_time_only_a_third_partys_stream(has_prices, is_external, is_free, output):
-    attempt = Attempt(PROMPT | STREAM | {"max_tokens": 5}, tariff=None).receive([TEXT])
+    attempt = Attempt(PROMPT | STREAM | {"max_tokens": 5}, tariff=None).receive([OPENING])
     attempt.meter.quota_prices = (ModelPrices({}),) if has_prices else ()
     attempt.meter.is_free_upstream = is_free
     attempt.exchange.is_external = is_external
@@ -169,12 +169,13 @@ def test_an_api_that_bills_the_whole_answer(answer, end, output):
     ("tariff", "answer", "tokens"),
     [
         (PAID, None, (100, 0)),
-        (PAID, [START], (90, 1250)),
+        (PAID, [START], (90, 753)),
+        (PAID, [TEXT], (100, 30)),
         (BILLS_WHOLE, None, (100, 8192)),
         (BILLS_WHOLE, [usage(), b"[DONE]"], (90, 7)),
     ],
 )
-def test_a_kill_is_charged_until_the_next_save(tariff, answer, tokens):
+def test_a_kill_is_charged_as_a_hang_up_is(tariff, answer, tokens):
     attempt = Attempt(PROMPT | STREAM, tariff=tariff).receive(answer)
     assert attempt.meter.tokens_if_killed(attempt.exchange) == tokens
 

@@ -10,6 +10,7 @@ from edge.wire.faults import Cause, End
 from tests.edge.kit.metering import PROMPT, TYPED, WALL, Attempt, encoded, form, listed
 
 WHOLE, LEFT = End.COMPLETE, End.CLIENT_GONE
+MORE = {"choices": [{"delta": {"content": "word" * 650}}]}
 STREAM = {"stream": True}
 SEARCH = {"web_search_options": {}}
 STORED = {"previous_response_id": "a"}
@@ -110,10 +111,10 @@ def test_what_an_upload_reserves(prices, path, micro_usd):
         pytest.param("unknown", {}, usage(), WHOLE, {"tokens": 0}, 1, id="no prices"),
         pytest.param("unknown", STREAM, [TEXT], WHOLE, {"estimate": 0}, 1, id="no prices and no report"),
         pytest.param("typed", STREAM, [TEXT], WHOLE, {"estimate": 500}, 0, id="no report"),
-        pytest.param("typed", STREAM, [TEXT | usage()], LEFT, {"tokens": 3000, "estimate": 6500}, 0, id="a running total"),
-        pytest.param("typed", STREAM, [TEXT | usage(cost=0.5)], LEFT, {"cost": 500_000, "estimate": 6500}, 0, id="a running cost"),
-        pytest.param("unknown", STREAM, [TEXT | usage(cost=0.5)], LEFT, {"cost": 500_000}, 0, id="a running cost without prices"),
-        pytest.param("sonar", STREAM | SEARCH, [TEXT | usage()], LEFT, {"detailed": 13_100, "detailed_estimate": 650}, 0, id="one fee covers all"),
+        pytest.param("typed", STREAM, [TEXT | usage(), MORE], LEFT, {"tokens": 3000, "estimate": 6500}, 0, id="a running total"),
+        pytest.param("typed", STREAM, [TEXT | usage(cost=0.5), MORE], LEFT, {"cost": 500_000, "estimate": 6500}, 0, id="a running cost"),
+        pytest.param("unknown", STREAM, [TEXT | usage(cost=0.5), MORE], LEFT, {"cost": 500_000}, 0, id="a running cost without prices"),
+        pytest.param("sonar", STREAM | SEARCH, [TEXT | usage(), MORE], LEFT, {"detailed": 13_100, "detailed_estimate": 650}, 0, id="one fee covers all"),
         pytest.param("sonar", {}, usage(), WHOLE, {"detailed": 13_100}, 0, id="tokens do not determine a fee"),
         pytest.param("claude-sonnet-4-5", {}, usage(prompt_tokens=300_000), WHOLE, {"tokens": 1_802_250}, 0, id="a long prompt"),
         pytest.param("sonar", {}, {"error": "dead"}, WHOLE, {}, 0, id="an error has no fee"),
@@ -128,7 +129,7 @@ def test_what_an_upload_reserves(prices, path, micro_usd):
         pytest.param("free", SEARCH, usage(), WHOLE, {"detailed": 0}, 0, id="free searches"),
         pytest.param("typed", {}, usage(iterations=ADVISOR), WHOLE, {"detailed": 3100}, 1, id="an advisor"),
         pytest.param("free", {}, usage(iterations=ADVISOR), WHOLE, {"detailed": 0}, 0, id="a free advisor"),
-        pytest.param("gpt-audio", STREAM | {"modalities": ["audio"]}, [TEXT | usage()], LEFT, {"detailed": 3500, "detailed_estimate": 650 * 64}, 0, id="unseen speech"),
+        pytest.param("gpt-audio", STREAM | {"modalities": ["audio"]}, [TEXT | usage(), MORE], LEFT, {"detailed": 3500, "detailed_estimate": 650 * 64}, 0, id="unseen speech"),
     ],
 )  # fmt: skip
 def test_what_a_chat_is_charged(prices, asked, answer, end, amounts, unpriced):
@@ -160,10 +161,10 @@ def test_media_without_a_report(prices, path, asked, answer, micro_usd, unpriced
 
 def test_a_streams_estimate_while_it_runs_and_with_a_cached_prompt():
     attempt = Attempt(PROMPT | STREAM).receive([TEXT])
-    assert running_charge(attempt.exchange, attempt.meter, TYPED, WALL).usd == usd(200 + 12_500)
+    assert running_charge(attempt.exchange, attempt.meter, TYPED, WALL).usd == usd(200 + 300)
     attempt.settle(LEFT)
     charges = final_charges(attempt.meter, TYPED, WALL, cached_share=0.75)
-    assert charges == {Basis.ESTIMATE: Charge(100, 750, 75, usd=(50 + 75 + 7500) / 1e6)}
+    assert charges == {Basis.ESTIMATE: Charge(100, 30, 75, usd=(50 + 75 + 300) / 1e6)}
 
 
 def test_a_request_is_added_to_the_grids_spend_once_it_is_priced_and_only_once():

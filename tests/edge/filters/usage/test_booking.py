@@ -6,6 +6,7 @@ from edge.filters.quota.filter import Quota
 from edge.filters.usage.recent_prompts import RecentPrompts, prompt_blocks
 from edge.money.storage.usage_file import Amounts, UsageKey
 from edge.wire.faults import Cause, RemoteFault
+from edge.wire.messages import Reply
 from tests.edge.kit.calls import CHAT, SENT, used
 from tests.edge.kit.metering import PAID, PROMPT, form
 from tests.edge.kit.usage_gateway import FREE, PRICES
@@ -64,7 +65,7 @@ ENDS = {
     "the API stays silent": (lambda call: call.fail(RemoteFault(Cause.FIRST_BYTE_TIMEOUT, unsent=False)), [(1, 0, 1)]),
     "the client leaves": (lambda call: call.hang_up(), [(1, 0.1, 1)]),
     "its stream has no report": (lambda call: call.receive([WORD] * 5).end(), [(1, 0.2, 0)]),
-    "its stream still runs": (lambda call: call.receive([WORD]), [(1, 1.1, 0)]),
+    "its stream still runs": (lambda call: call.receive([WORD]), [(1, 0.12, 0)]),
 }  # fmt: skip
 
 
@@ -114,7 +115,7 @@ def test_a_failover_to_an_own_server_leaves_nothing_of_the_paid_attempt(gateway)
 @pytest.mark.parametrize(
     ("options", "asked", "is_awaited"),
     [
-        ({}, CHAT, False),
+        ({}, CHAT, True),
         (BUDGET, CHAT | {"max_tokens": 1}, True),
         (BUDGET, STREAM, False),
         ({"spending": FREE | BUDGET}, CHAT, False),
@@ -268,3 +269,63 @@ def test_a_paid_stream_is_read_on_once_only_its_report_is_missing(gateway, reaso
     gateway.load()
     call = gateway.ask(STREAM, **route).receive([WORD, {"choices": [{"finish_reason": reason}]}])
     assert call.exchange.outlive_client() is reads_on
+
+
+GROQ = {"url": "https://api.groq.com/openai/v1"}
+
+
+@pytest.mark.parametrize(
+    ("upstream", "stated", "is_read_on"),
+    [
+        (GROQ, None, True),
+        (GROQ, False, False),
+        ({"url": "https://api.openai.com/v1"}, None, False),
+        ({"url": "https://openrouter.ai/api/v1"}, None, False),
+        ({"url": "https://api.groq.com.example/v1"}, None, False),
+    ],
+)
+def test_a_stream_is_read_on_only_where_it_is_billed_whole(gateway, upstream, stated, is_read_on):
+    gateway.load(PRICES | {"read_after_hang_up": stated}, upstream)
+    call = gateway.ask(STREAM)
+    assert (call.exchange.outlive_client(), call.exchange.usage.is_billed_whole) == (is_read_on, False)
+
+
+@pytest.mark.parametrize("says_so", [False, True])
+def test_an_edge_reads_on_if_the_provider_gateway_says_so(gateway, says_so):
+    gateway.load()
+    first = gateway.ask(STREAM, trusts_unsent=True).exchange
+    first.on_reply(Reply(200, [(b"x-ai-provider-bills-whole", b"1")] if says_so else []))
+    before_its_headers = gateway.ask(STREAM, trusts_unsent=True).exchange
+    assert first.outlive_client() == before_its_headers.outlive_client() == says_so
+
+
+@pytest.mark.parametrize(("upstream", "is_kept"), [({}, False), ({"url": "https://api.openai.com/v1"}, True)])
+def test_only_a_paid_api_keeps_an_abandoned_requests_reservation(gateway, upstream, is_kept):
+    gateway.load(upstream=upstream, usd_per_day=0.5)
+    abandoned = gateway.ask().exchange
+    assert abandoned.outlive_client()
+    assert abandoned.write_off()
+    assert gateway.ask().exchange.is_waiting() == is_kept
+
+
+@pytest.mark.parametrize(
+    ("model", "spending", "limit", "is_served"),
+    [
+        ("rerank-v3.5", PRICES, BUDGET, False),
+        ("rerank-v3.5", PRICES, {}, True),
+        ("rerank-v3.5", FREE, BUDGET, True),
+        ("rerank-v5.0-pro", {}, BUDGET, True),
+    ],
+)
+def test_a_limit_refuses_reranking_that_it_cannot_count(gateway, model, spending, limit, is_served):
+    gateway.load(spending, {"url": "https://api.cohere.com/v2", "listed_as": [model]}, **limit)
+    assert gateway.ask({"query": "q"}, path="rerank").exchange.is_forwarded == is_served
+
+
+@pytest.mark.parametrize(
+    ("tenant", "options", "is_served"),
+    [("alice", {}, False), ("ci", {}, True), ("alice", {"free_clusters": ["west"]}, True)],
+)
+def test_a_tenant_with_a_budget_skips_a_paid_api_without_a_price(gateway, tenant, options, is_served):
+    gateway.load(usd_per_day={"default": 5, "ci": None}, **options)
+    assert gateway.ask(tenant=tenant, cluster="west", is_external=True).exchange.is_forwarded == is_served

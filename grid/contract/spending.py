@@ -1,0 +1,51 @@
+"""The prices and caps that an InferenceProvider declares, as gossip and topologies carry them."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from msgspec import Meta, Struct
+
+LOWEST_PRICE: Final = 0.001
+"""USD per million tokens. Every price per token is lower, so a lower price was probably meant as one."""
+MAX_PRICE: Final = 1e6
+MAX_USD: Final = 1e9
+OTHER_MODELS: Final = ""
+"""The `model` of the prices that apply to a provider's models without their own."""
+
+_Price = Annotated[float, Meta(ge=0, le=MAX_PRICE)]
+_Usd = Annotated[float, Meta(ge=0, le=MAX_USD)]
+
+
+class Prices(Struct, frozen=True, omit_defaults=True):
+    """One model's prices in USD per million tokens, under the names of a gateway's `spending`."""
+
+    model: Annotated[str, Meta(max_length=256)]
+    input_price: _Price
+    output_price: _Price
+    cache_read_price: _Price | None = None
+    cache_write_price: _Price | None = None
+    long_cache_write_price: _Price | None = None
+
+
+class BackendSpending(Struct, frozen=True, omit_defaults=True):
+    """What a provider gateway enforces at one backend, for all its models and all edges together.
+
+    Attributes:
+        account: The name under which the backend's spend is booked: its site and its provider's name.
+    """
+
+    account: str
+    usd_per_day: _Usd | None = None
+    usd_per_month: _Usd | None = None
+    read_after_hang_up: bool | None = None
+
+    @property
+    def has_cap(self) -> bool:
+        return self.usd_per_day is not None or self.usd_per_month is not None
+
+
+def prices_of(model: str, prices: tuple[Prices, ...]) -> Prices | None:
+    """Return the entry of a provider's *prices* that applies to *model*, or None if it has none."""
+    by_model = {each.model: each for each in prices}
+    return by_model.get(model) or by_model.get(OTHER_MODELS)
