@@ -133,11 +133,12 @@ def test_a_drill_judges_each_workload_and_replaces_the_pods_of_the_culprit(clust
     forge = cluster.forge(tmp_path / "project")
     try:
         forge("attach", "--kind", cluster.name)
-        recovery = "--recovery=15s" if code else "--recovery=60s"
-        output, found = drilled.drill(forge, f"--url=http://{node}:30081/", "--restart", recovery, check=code)
+        flags = ["--recovery=15s"] if code else ["--recovery=60s", "--stop"]
+        output, found = drilled.drill(forge, f"--url=http://{node}:30081/", "--restart", *flags, check=code)
         row = found[f"{cluster.name}/{mode}/deployment/store"]
         assert drilled.culprits(row) == ([f"{cluster.name}/{mode}/deployment/web"] if code else [])
         assert drilled.pairs(forge)["worker"] == ("did-not-reconnect" if code else "recovered")
+        assert row["stops"] == (0 if code else 1)
         assert f"Not tested: the API server of {cluster.name}" in output
     finally:
         forge("detach")
