@@ -25,7 +25,7 @@ def named_volume(name: str, project: Project) -> Fields:
         project.warn(("volumes", name, "external"), message, USE_ATTACH)
     if _is_tmpfs(declared):
         options = nested(declared, "driver_opts.o") or "rw"
-        return {"name": volume_name(name, project), "tmpfs": options, "suffix": "forge"}
+        return {"name": volume_name(name, project), "tmpfs": options, "keep": False, "suffix": "forge"}
     if declared.get("driver_opts"):
         project.refuse(("volumes", name, "driver_opts"), "their type is not tmpfs")
     return {"name": volume_name(name, project), "keep": True, "suffix": "forge"}

@@ -35,7 +35,7 @@ def write(lab, *steps, **cluster):
 def up(lab, *steps, **cluster):
     """Apply the steps, and return what their commands logged."""
     write(lab, *steps, **cluster)
-    assert lab.up()[1].failed == {}
+    assert lab.up_deleting()[1].failed == {}
     assert lab.plan() == ""
     return logged(lab)
 
@@ -116,7 +116,7 @@ def test_what_was_there_before_is_not_undone(lab):
 def test_a_failing_undo_is_kept_for_the_next_run(lab):
     up(lab, marker("a", undo=sh("test -f allowed && echo -a >>log")))
     write(lab)
-    assert [error.code for error in lab.up()[1].failed.values()] == ["FG0793"]
+    assert [error.code for error in lab.up_deleting()[1].failed.values()] == ["FG0793"]
     (lab.folder / "allowed").touch()
     assert up(lab) == ["-a"]
 
