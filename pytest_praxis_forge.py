@@ -36,6 +36,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--forge-set", metavar="INPUT=VALUE", action="append", default=[], help="Set one of spec.inputs.")
     add("--forge-keep", action="store_true", help="Leave a lab that the run started running.")
     add(
+        "--forge-ignore-edits",
+        "--ignore-edits",
+        action="store_true",
+        help="Test even if the lab runs code or migrations from before an edit.",
+    )
+    add(
         "--forge-bound",
         metavar="NAME=DURATION",
         action="append",

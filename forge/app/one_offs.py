@@ -13,6 +13,7 @@ from dataclasses import replace
 from forge.app import services
 from forge.app.compose_project import require_same_project
 from forge.app.lab import LocatedLab
+from forge.app.live_services import with_replicas
 from forge.app.reconcile.desired import plan_context
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.up import plan, up
@@ -63,6 +64,19 @@ def start_needs(
             )
         request = replace(request, left_alone=frozenset(in_use))
     return up(lab, listener, cancel, request, command)
+
+
+def needed_services(lab: LocatedLab, name: str) -> set[str]:
+    """Return the services on which a service depends, directly or through others."""
+    declared = {one.name: one for one in lab.load().environment.spec.services}
+    needed: set[str] = set()
+    pending = list(with_replicas([name], declared))
+    while pending:
+        service = declared.get(pending.pop())
+        further = {one.name for one in service.depends_on} - needed if service else set()
+        needed |= further
+        pending += further
+    return needed & declared.keys()
 
 
 def _escaped_faults(lab: LocatedLab, service: Key) -> list[Fault]:

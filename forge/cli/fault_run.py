@@ -7,7 +7,6 @@ import logging
 import shlex
 import shutil
 import tempfile
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
@@ -35,7 +34,6 @@ from forge.host.ignored_folders import make_ignored_folder
 from forge.notes import WarningNote, note_of
 from forge.plan.restarts.command_files import scripts_of
 from forge.plan.values import Plan
-from forge.render.edited_code import uptime_note
 from forge.render.plan import plan_lines
 from forge.sweep.selection import select
 from forge.sweep.targets import foresee_experiments
@@ -101,7 +99,6 @@ class FaultRun(ABC):
         self.landing = probes.Landing()
         self.edited_code: Mapping[str, Sequence[str]] = {}
         self.unread_edits: Sequence[tuple[str, Sequence[str]]] = ()
-        self._unchecked_note = ""
         rounds.scripts = scripts_of(flags.command or "", Path.cwd())
         self.request_timeout_s = flags.request_timeout_s or probes.TIMEOUT_S
 
@@ -237,10 +234,6 @@ class FaultRun(ABC):
             code.files, killed, ignores_edits=self.flags.ignores_edits, command=rounds.command
         )
         self.edited_code = {name: files for name, files in code.all_files().items() if name not in restarted}
-        if unchecked := {name: at for name, at in code.unchecked.items() if name not in restarted}:
-            note = uptime_note(unchecked, time.time())
-            self.console.note(note)
-            self._unchecked_note = f"The verdict may be about old code. These were {note}."
         self.unread_edits = [(one.service, one.names) for one in newer if one.service not in restarted]
         if restarted:
             has_old_code = bool(restarted & code.files.keys())
@@ -256,8 +249,6 @@ class FaultRun(ABC):
         """Print the summary, and write the JSON, JUnit XML, HTML timeline and logs to the report folder."""
         rounds = self.rounds
         self.show("", *result.summary)
-        if self._unchecked_note:
-            self.show(self._unchecked_note)
         # The default folder is not beside forge.yaml, because that is often a build context, and new files
         # there would make the next run build again.
         folder = self.flags.report or Path(tempfile.mkdtemp(prefix=f"forge-{rounds.command}-"))

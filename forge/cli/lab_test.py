@@ -6,6 +6,7 @@ The lab is started, shared and removed by the same rules as in the pytest plugin
 from __future__ import annotations
 
 import os
+import shlex
 import tempfile
 import time
 from collections.abc import Sequence
@@ -23,6 +24,7 @@ from forge.app.lab import LocatedLab
 from forge.app.logs.bundle import export_logs
 from forge.app.outsiders import reject_held_ports
 from forge.app.run_options import RunListener, RunOptions
+from forge.app.services import service_runs
 from forge.app.systems import system_of
 from forge.app.up import up
 from forge.cli.console import Console
@@ -35,9 +37,11 @@ from forge.host import foreground
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import TEST, UP
 from forge.plan.reports.run import RunOutcome
+from forge.plan.restarts.command_files import scripts_of
 from forge.plan.services.one_offs import OneOff
-from forge.plan.values import Plan
-from forge.testing.old_code import old_code_warning
+from forge.plan.values import Phase, Plan
+from forge.spec.lifetime import Lifetime
+from forge.testing.old_code import require_current_code
 from forge.testing.processes import await_listening
 from forge.testing.sharing import SharedLab
 from forge.testing.variables import command_environ
@@ -62,13 +66,15 @@ class LabTest:
     command: Sequence[str] | OneOff
     logs: Path
     keep: bool
+    ignores_edits: bool = False
 
     def run(self) -> int:
         """Run the test command in the lab, clean up, and return the exit code.
 
         That is normally the command's code. Forge returns an error code of its own if the lab does not come
         up or the command cannot be started. It also does so if the test passed but the lab cannot be removed,
-        a program outside the lab holds one of its ports, or a fault in an attached project ended early.
+        a program outside the lab holds one of its ports, a server that the test service needs is down, or
+        a fault in an attached project ended early.
         """
         if isinstance(self.command, OneOff):
             self.lab.reject_attachment("run a service once")
@@ -98,7 +104,7 @@ class LabTest:
             if isinstance(self.command, OneOff) and self.lab.state().faults:
                 self._up(cancel, keep_data=True)  # unlike a whole `up`, this ends no fault
             await_listening(self.lab, self.console.note, cancel)
-            warning = old_code_warning(self.lab, began, self.console.note)
+            warning = self._require_current_code(began)
             shared.begin_command()
             code = self._run_command(cancel)
             # The warning is printed after the command, whose output would otherwise push it off the screen.
@@ -110,6 +116,13 @@ class LabTest:
         except ForgeError as error:
             self.console.text_error(error)
             return exit_code(error)
+
+    def _require_current_code(self, began: float) -> str:
+        if isinstance(self.command, OneOff):
+            needed = one_offs.needed_services(self.lab, self.command.service)
+            return require_current_code(self.lab, began, ignores_edits=self.ignores_edits, only=needed)
+        scripts = scripts_of(shlex.join(self.command), Path.cwd())
+        return require_current_code(self.lab, began, ignores_edits=self.ignores_edits, scripts=scripts)
 
     def _up(self, cancel: SignalCancel, *, keep_data: bool = False) -> None:
         options = replace(self.options, wait=True, repeats_one_offs=not keep_data, is_test=True)
@@ -127,7 +140,10 @@ class LabTest:
             if cancel.signal_number:
                 return 128 + cancel.signal_number
             if isinstance(self.command, OneOff):
-                return one_offs.run(self.lab, self.command, self.options, self.console.note)
+                code = one_offs.run(self.lab, self.command, self.options, self.console.note)
+                if code == 0:
+                    self._reject_dead_servers(self.command.service)
+                return code
             reject_held_ports(self.lab)
             try:
                 code = foreground.run(self.command, environ)
@@ -140,6 +156,23 @@ class LabTest:
             reject_held_ports(self.lab)
             self._reject_lapsed_faults()
         return code
+
+    def _reject_dead_servers(self, test: str) -> None:
+        """Raise Unhealthy FG0940 if a server that the test needs has exited without a fault, and is down."""
+        needed = one_offs.needed_services(self.lab, test)
+        lifetimes = self.lab.load().environment.spec.lifetimes
+        dead = {}
+        for name, run in service_runs(self.lab).items():
+            will_restart = run.live.phase is Phase.STARTING
+            if name in needed and lifetimes[name] is not Lifetime.JOB and run.is_dead and not will_restart:
+                dead[name] = (
+                    "stopped running" if run.live.exit_code is None else f"exited with {run.live.exit_code}"
+                )
+        if dead:
+            what = f"{test} exited with 0, but a server that it depends on is down"
+            why = "\n".join(f"service/{name} {how}" for name, how in sorted(dead.items()))
+            hint = "find the cause in its log. If it is meant to end, give it `job: true`"
+            raise Unhealthy("FG0940", what, why=why, hint=hint)
 
     def _reject_lapsed_faults(self) -> None:
         """Raise Unhealthy FG0974 if a fault in an attached project ended early during the test command.

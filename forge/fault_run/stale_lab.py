@@ -86,16 +86,24 @@ def restarts_for_edits(
 
 
 def edited_code_error(edits: Mapping[str, Sequence[str]], command: str = "sweep") -> Unhealthy:
-    """Return the error FG0945, which refuses a sweep because services still run code from before an edit."""
+    """Return the error FG0945, which refuses a run because services still run code from before an edit."""
     service = min(edits)
     hint = (
         f"run {restart_command(edits)} and {command} again, "
         f"or pass --ignore-edits to {command} the lab as it is. "
         f"To have Forge restart {service} after an edit, list its sources in forge.yaml, as in "
         "`restartOnChange: [src]`. If it reloads itself, write `restartOnChange: []`. "
-        "If a program generates one of these files, list the sources too. In a git repository, you can "
-        "instead add that file to .gitignore, and run `git rm --cached FILE` if it is tracked"
+        "If a program generates one of these files, add it to .gitignore, "
+        "and run `git rm --cached FILE` if it is tracked"
     )
     files = sorted(set(chain.from_iterable(edits.values())))
     what = f"the lab has not loaded your edits of {first_few(files)}, so the {command} did not begin"
     return Unhealthy("FG0945", what, why="\n".join(edit_lines(edits)), hint=hint)
+
+
+def edited_migrations_error(edits: Mapping[str, Sequence[str]]) -> Unhealthy:
+    """Return the error FG0945, which refuses a test because jobs ran before their migrations were edited."""
+    files = sorted(set(chain.from_iterable(edits.values())))
+    what = f"the lab has not applied your edits of {first_few(files)}, so the test did not begin"
+    hint = f"run {command_to_run(edits)} and test again, or pass --ignore-edits to test the lab as it is"
+    return Unhealthy("FG0945", what, why="\n".join(edit_lines(edits, "ran")), hint=hint)

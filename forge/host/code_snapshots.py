@@ -6,6 +6,7 @@ its content differs from the snapshot. A process that has no snapshot, for examp
 itself, is judged by the time alone.
 
 A snapshot names a commit and lists only the files that differ from it, so taking one costs a `git status`.
+Where git sees nothing, a folder's files count as untracked.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from pathlib import Path, PurePosixPath
 from pydantic import BaseModel, ValidationError
 
 from forge.host import cache_files, git_files
+from forge.host.plain_folders import project_files
 from forge.host.source_folders import changed_at
 from forge.plan.restarts.source_files import is_config_file, is_source_file, is_written_by_programs
 
@@ -42,7 +44,8 @@ class Snapshot(BaseModel):
 
     Attributes:
         checkouts: Its git repository and the submodules, by their folders.
-        named: By path, a keyed digest of each file that its command names. A missing file has "".
+        named: By path, a keyed digest of each file that its command names, or of a job's migrations.
+            A missing file has "".
     """
 
     checkouts: dict[str, _Checkout] = {}
@@ -58,7 +61,29 @@ class Edit:
     is_new: bool
 
 
-def take_snapshot(repository: Path, key: bytes) -> Snapshot:
+@dataclass(frozen=True, slots=True)
+class CodeFolders:
+    """Where a process's code lies.
+
+    Attributes:
+        top: Its git repository, or else *plain*.
+        plain: Its folder, if that is outside git or ignored by git.
+    """
+
+    top: Path
+    plain: Path | None = None
+
+    @classmethod
+    def around(cls, folder: Path, root: Path) -> CodeFolders:
+        """Return the code folders of a process that runs in *folder*, in the lab whose folder is *root*."""
+        if repository := git_files.repository_of(folder):
+            is_unseen = folder != repository and git_files.is_ignored(folder / "any")
+            return cls(repository, folder if is_unseen else None)
+        top = root.resolve() if folder.is_relative_to(root.resolve()) else folder
+        return cls(top, top)
+
+
+def take_snapshot(code: CodeFolders, key: bytes) -> Snapshot:
     """Return the present content of a repository's tracked files, and of its untracked sources and settings.
 
     Args:
@@ -66,7 +91,11 @@ def take_snapshot(repository: Path, key: bytes) -> Snapshot:
             guessed from the file's plain digest.
     """
     checkouts = {}
-    for folder in git_files.with_submodules(repository):
+    if code.plain is not None:
+        files = (path for path in project_files(code.plain, obeys_gitignore=True) if _may_be_read(path.name))
+        found = {str(path.relative_to(code.plain)): _keyed(git_files.blob_id(path), key) for path in files}
+        checkouts[str(code.plain)] = _Checkout(changed=found, untracked=list(found))
+    for folder in git_files.with_submodules(code.top) if code.top != code.plain else ():
         status = git_files.status(folder, _may_be_read)
         if status is not None:
             changed = {name: _keyed(digest, key) for name, digest in status.changed.items()}
@@ -92,12 +121,17 @@ def edited_among(
 
     A file that did not exist then is left out, because the service has probably created it.
     """
-    earlier, is_current = _stored(state_dir, service, started_at)
-    before = earlier.named if is_current else {}
+    before = digests_at_start(state_dir, service, started_at)
     newer = [path for path in paths if changed_at(path) > started_at]
     for name, digest in digests_of(newer, key).items():
         if before.get(name) != "" and digest != before.get(name, ""):
             yield Path(name)
+
+
+def digests_at_start(state_dir: Path, service: str, started_at: float) -> dict[str, str]:
+    """Return a snapshot's `named` files, or none if no snapshot was taken for that start."""
+    earlier, is_current = _stored(state_dir, service, started_at)
+    return earlier.named if is_current else {}
 
 
 def _stored(state_dir: Path, service: str, started_at: float) -> tuple[Snapshot, bool]:
@@ -110,30 +144,17 @@ def _stored(state_dir: Path, service: str, started_at: float) -> tuple[Snapshot,
 
 
 @dataclass
-class RepositoryEdits:
-    """Compares the present files of one git repository with the snapshots of a lab's services."""
+class CodeEdits:
+    """Compares the present files of a repository or folder with the snapshots of a lab's services."""
 
     state_dir: Path
-    repository: Path
+    code: CodeFolders
     key: bytes
     _now: Snapshot = field(init=False)
 
     def __post_init__(self) -> None:
-        self._now = take_snapshot(self.repository, self.key)
+        self._now = take_snapshot(self.code, self.key)
         self._committed = cache(git_files.committed_files)
-
-    def has_files_in(self, folder: Path) -> bool:
-        """Return True if edits below a folder can be seen, which they cannot if git ignores it."""
-        for top, checkout in self._now.checkouts.items():
-            if Path(top).is_relative_to(folder):
-                prefix = ""
-            elif folder.is_relative_to(top):
-                prefix = f"{folder.relative_to(top)}/"
-            else:
-                continue
-            if any(name.startswith(prefix) for name in self._names(Path(top), checkout)):
-                return True
-        return False
 
     def edits(self, service: str, started_at: float) -> Iterator[Edit]:
         """Yield the files that were changed, added or deleted after a service started."""

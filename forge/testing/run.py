@@ -22,9 +22,9 @@ from forge.app import lab as labs
 from forge.app.lab import LabOptions, find
 from forge.app.services import service_runs
 from forge.app.systems import system_of
-from forge.errors import ForgeError
+from forge.errors import ForgeError, Unhealthy
 from forge.render.problems import error_text
-from forge.testing.old_code import old_code_warning
+from forge.testing.old_code import require_current_code
 from forge.testing.sharing import SharedLab
 from forge.testing.summary import WarningSummary
 from forge.testing.variables import is_under_test
@@ -95,7 +95,9 @@ class Run:
             return self._broken[lab.state_dir]
         try:
             self._revive(lab)
-            self._warn_about_old_code(lab)
+            if stale := self._check_for_old_code(lab):
+                self._broken[lab.state_dir] = stale
+                return stale
             # The first call records the state of the services. The call after the test compares against it.
             node.stash[_LAB].assert_no_crashes()
         except ForgeError as error:
@@ -109,24 +111,28 @@ class Run:
             self._say(f"starting {', '.join(dead)} again after a crash")
             lab.start(*dead)
 
-    def _warn_about_old_code(self, lab: Lab) -> None:
-        """Warn, once for each lab, if its processes may run code from before an edit.
+    def _check_for_old_code(self, lab: Lab) -> str:
+        """Return the error's text if a lab runs code from before an edit, or else "". Each is checked once.
 
-        Under `praxis-forge test -- pytest`, that command gives the warning instead.
+        Under `praxis-forge test -- pytest`, that command has checked it.
         """
         if lab.state_dir in self._checked_for_edits or is_under_test(lab.state_dir):
-            return
+            return ""
         self._checked_for_edits.add(lab.state_dir)
         located = _located(lab)
-        warning = old_code_warning(located, self._began, self._say)
-        # The user may paste the command from the warning. It needs flags to reach this lab if the lab has a
-        # name or lies in another folder.
+        # The user may paste the printed command. It needs flags to reach this lab if the lab has a name or
+        # lies in another folder.
+        command = "`praxis-forge "
         if lab.name or located.root != self._config.invocation_params.dir:
-            warning = warning.replace(
-                "`praxis-forge ", f"`praxis-forge {shlex.join(located.selecting_flags)} "
-            )
+            command += f"{shlex.join(located.selecting_flags)} "
+        try:
+            ignores_edits = self._config.option.forge_ignore_edits
+            warning = require_current_code(located, self._began, ignores_edits=ignores_edits)
+        except Unhealthy as error:
+            return error_text(error).replace("`praxis-forge ", command)
         if warning:
-            logging.getLogger("forge").warning("%s", warning)
+            logging.getLogger("forge").warning("%s", warning.replace("`praxis-forge ", command))
+        return ""
 
     def reword_hint(self, failure: BaseException) -> None:
         if isinstance(failure, ForgeError):

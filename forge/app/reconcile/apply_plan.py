@@ -137,7 +137,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     prepared.restarts.begin(plan.actions, cancel)
     awaiting.note_ready_operands()
 
-    code = CodeRecorder(lab, journal, prepared.host, desired_state.spec.spec.services, prepared.observed)
+    code = CodeRecorder(lab, journal, prepared.host, desired_state.spec.spec, prepared.observed)
     run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, code, on_applied)
     work = masking.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
     with closing(awaiting.jobs):

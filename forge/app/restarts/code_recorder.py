@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,7 +15,8 @@ from forge.app.restarts.service_code import folder_of, named_inputs, needs_a_gue
 from forge.errors import ForgeError
 from forge.plan.interfaces.host import Host
 from forge.plan.values import PAUSED, Change, Key, Observed, Phase, Verb
-from forge.spec.services import Service
+from forge.spec.lifetime import Lifetime
+from forge.spec.model import EnvironmentSpec
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class CodeRecorder:
-    """Takes a snapshot of its code just before a service without an image starts.
+    """Takes a snapshot of its code just before a service without an image starts, or of a job's migrations.
 
     The snapshot is not taken once for the whole run, because a job may generate code for a later service.
     """
@@ -33,13 +34,14 @@ class CodeRecorder:
         lab: LocatedLab,
         journal: Journal,
         host: Host,
-        services: Sequence[Service],
+        spec: EnvironmentSpec,
         observed: Mapping[Key, Observed],
     ) -> None:
         self._lab = lab
         self._journal = journal
         self._host = host
-        self._services = {service.name: service for service in services}
+        self._services = {service.name: service for service in spec.services}
+        self._lifetimes = spec.lifetimes
         self._observed = observed
         self._lock = threading.Lock()
         self._latest: dict[Path, tuple[float, Snapshot | None]] = {}
@@ -53,16 +55,22 @@ class CodeRecorder:
         """
         service = self._services.get(change.key.name) if change.key.kind == "service" else None
         may_start = _may_start(change, self._observed.get(change.key))
-        if service is None or not may_start or not needs_a_guess(service, self._lab.root):
+        root = self._lab.root
+        may_migrate = (
+            service is not None and service.volumes and self._lifetimes[service.name] is Lifetime.JOB
+        )
+        if service is None or not may_start or not (may_migrate or needs_a_guess(service, root)):
             yield
             return
         with IMPORT_LOCK:
+            from forge.app.restarts.migrations import mounted_migrations
             from forge.host.code_snapshots import Snapshot, digests_of, save_snapshot
 
         began = time.time()
-        in_git = self._snapshot(folder_of(service, self._lab.root)) or Snapshot()
-        named = digests_of(named_inputs(service, self._lab.root), self._journal.state.key)
-        snapshot = Snapshot(checkouts=in_git.checkouts, named=named)
+        files = mounted_migrations(service, root) if may_migrate else named_inputs(service, root)
+        project = None if may_migrate else self._snapshot(folder_of(service, root))
+        named = digests_of(files, self._journal.state.key)
+        snapshot = Snapshot(checkouts=project.checkouts if project else {}, named=named)
         yield
         record = self._journal.state.resources.get(change.key)
         if record is None or not (snapshot.checkouts or named):
@@ -73,10 +81,9 @@ class CodeRecorder:
                 save_snapshot(self._lab.state_dir, service.name, live.started_at, snapshot)
 
     def _snapshot(self, folder: Path) -> Snapshot | None:
-        """Return a snapshot of the repository around a folder, or None if there is none."""
+        """Return a snapshot of the project around a folder, or None if git fails."""
         with IMPORT_LOCK:
-            from forge.host.code_snapshots import take_snapshot
-            from forge.host.git_files import repository_of
+            from forge.host.code_snapshots import CodeFolders, take_snapshot
 
         asked_at = time.monotonic()
         with self._lock:
@@ -85,8 +92,8 @@ class CodeRecorder:
             if finished_at < asked_at:
                 snapshot = None
                 with suppress(ForgeError):
-                    if repository := repository_of(folder):
-                        snapshot = take_snapshot(repository, self._journal.state.key)
+                    code = CodeFolders.around(folder, self._lab.root)
+                    snapshot = take_snapshot(code, self._journal.state.key)
                 self._latest[folder] = time.monotonic(), snapshot
             return snapshot
 

@@ -76,6 +76,10 @@ def run_test(
     logs: Annotated[
         Path, Option(metavar="DIR", file_okay=False, help="Save each failure's logs in a new folder here.")
     ] = Path("lab-logs"),
+    ignore_edits: Annotated[
+        bool,
+        Option("--ignore-edits", help="Test even if the lab runs code or migrations from before an edit."),
+    ] = False,
     parallel: Parallel = PARALLEL,
     timeout: Timeout = TIMEOUT_S,
     no_build: NoBuild = False,
@@ -97,7 +101,7 @@ def run_test(
     command = OneOff(service, words, tty=_has_terminal()) if service else words
     options = RunOptions(parallel, timeout, builds=not no_build)
     with session(replace(flags, output="text")) as (lab, console):
-        code = LabTest(lab, console, options, command, logs, keep).run()
+        code = LabTest(lab, console, options, command, logs, keep, ignore_edits).run()
     raise typer.Exit(code)
 
 

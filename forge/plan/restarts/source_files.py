@@ -91,3 +91,14 @@ def may_be_code(path: PurePosixPath) -> bool:
     if _PROJECT_NOTE.fullmatch(path.name):
         return False
     return not any(pattern.match(path.name) for pattern in (_DOCUMENT, _TEST_FILE, _GIT_SETTING))
+
+
+def is_migration(path: PurePosixPath) -> bool:
+    """Return True for a `*.sql` file, and for any file but a document below `migrat*` or `alembic`."""
+    if _suffix(path.name) == "sql":
+        return True
+    is_below = any(name.lower().startswith("migrat") or name == "alembic" for name in path.parts[:-1])
+    is_note = (
+        _PROJECT_NOTE.fullmatch(path.name) or _DOCUMENT.match(path.name) or _GIT_SETTING.match(path.name)
+    )
+    return is_below and not is_note

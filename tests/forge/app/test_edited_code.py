@@ -12,7 +12,7 @@ from forge.app.live_services import observe_services
 from forge.app.restarts import edited_code
 from forge.app.restarts.edited_code import EditedCode, find_edited_code
 from forge.plan.restarts.command_files import scripts_of
-from forge.render.edited_code import edit_warning, uptime_note
+from forge.render.edited_code import edit_warning
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import HEAD, FakeLab
 from tests.kit.eventually import eventually
@@ -211,17 +211,29 @@ def test_a_process_that_restarted_by_itself_has_read_the_edit(project):
     assert project.found(started_at=restarted_at).files == {"web": ["web.py"]}
 
 
-def test_outside_a_repository_only_named_files_are_checked(project):
+@pytest.mark.parametrize(
+    ("name", "is_code"),
+    [
+        *((name, True) for name in ("web.py", "src/shop.py", "src/new.js", "made/kept.js")),
+        *(
+            (name, False)
+            for name in ("README.md", "tests/helper.py", "rows.csv", "data/db.json", "dist/a.js")
+        ),
+        *((name, False) for name in ("env/lib/a.py", "node_modules/a/b.js", ".tox/a.py", "made/a.js")),
+    ],
+)
+@pytest.mark.parametrize("has_outer_repository", [False, True])
+def test_outside_a_repository_files_count_as_untracked(project, name, is_code, has_outer_repository):
     project.leave_git()
+    if has_outer_repository:
+        project.git("init", "..")
+        project.edit("../.gitignore", text="*\n")
+    project.edit("env/pyvenv.cfg")
+    project.edit("made/.gitignore", text="*\n!kept.js\n")
     project.start(web=WEB, assets=WEB | {"restartOnChange": []})
-    project.edit("web.py", text="first")
-    project.edit("src/shop.py")
-    assert project.found().files == {}
-    project.edit("web.py")
-    assert project.found().files == {"web": ["web.py"]}
-    found = project.found(started_at=1000.0)
-    assert (found.files, found.unchecked) == ({"web": ["web.py"]}, {"web": 1000.0})
-    assert "web for 5 min" in uptime_note(found.unchecked, 1300.0)
+    project.edit("src/old.py", text="first")  # saved again, with the same content
+    project.edit(name)
+    assert project.found() == EditedCode({"web": [name]} if is_code else {})
 
 
 @pytest.mark.parametrize("has_git", [True, False])
@@ -254,7 +266,7 @@ def test_an_untracked_file_that_the_command_names(project, has_git, command, nam
     project.start(app={"command": ["sh", "-c", command], "job": False})
     project.edit(name)
     expected = EditedCode(**{verdict: {"app": [name]}} if verdict else {})
-    assert replace(project.found(), unchecked={}) == expected
+    assert project.found() == expected
 
 
 def test_untracked_settings_that_no_command_names_get_a_warning(project):
