@@ -1,5 +1,6 @@
-# Needs Python 3.11 or newer with its venv module, and make; the rest goes into .venv.
-PYTHON ?= python3
+# Needs Python 3.14 or newer with its venv module, and make; the rest goes into .venv.
+# 3.14 is preferred, because cel-expr-python has no wheel for 3.15.
+PYTHON ?= $(shell python3.14 -c "import ensurepip" 2>/dev/null && echo python3.14 || echo python3)
 VENV   ?= .venv
 BIN    := $(VENV)/bin
 READY  := $(VENV)/.ready
@@ -26,11 +27,12 @@ unexport PYTHONUNBUFFERED
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
 
-# An interrupted `venv`, or the removal of its Python, leaves one that must be made again.
+IS_SUPPORTED := -c 'import sys; sys.exit(sys.version_info < (3, 14))'
+# A `venv` is made again if its creation was interrupted, or if its Python is gone or too old.
 define ensure_venv
-@$(BIN)/python -m pip install --help >/dev/null 2>&1 || { \
-  $(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
-    || { echo "Python 3.11 or newer is needed; say which one with: make PYTHON=python3.12 ..." >&2; exit 1; }; \
+@{ $(BIN)/python $(IS_SUPPORTED) && $(BIN)/python -m pip install --help; } >/dev/null 2>&1 || { \
+  $(PYTHON) $(IS_SUPPORTED) \
+    || { echo "Python 3.14 or newer is needed; say which one with: make PYTHON=python3.14 ..." >&2; exit 1; }; \
   $(PYTHON) -c 'import ensurepip, venv' 2>/dev/null \
     || { echo "$(PYTHON) cannot make a virtualenv; on Debian or Ubuntu: apt install python3-venv" >&2; exit 1; }; \
   $(PYTHON) -m venv $(if $(wildcard $(VENV)/pyvenv.cfg),--clear) $(VENV); }
@@ -62,7 +64,7 @@ image: ## build the container image (the lab builds it by itself)
 	docker build -f grid/deploy/Containerfile -t praxis-grid/praxis:dev \
 	  $(if $(GRID_BASE),--build-arg BASE=$(GRID_BASE)) --build-arg PRAXIS_COMPILE .
 
-LOCK := $(BIN)/uv pip compile pyproject.toml --quiet --universal --python-version 3.11 --no-annotate \
+LOCK := $(BIN)/uv pip compile pyproject.toml --quiet --universal --python-version 3.14 --no-annotate \
   --custom-compile-command 'make lock'
 
 lock: ## rewrite requirements/ from pyproject.toml; LOCK_FLAGS=--upgrade takes newer versions
@@ -118,7 +120,7 @@ test-readme: real-tools ## follow the README as another user, on the newest vers
 
 FLOORS := $(VENV)/floors
 
-test-floors: $(TOOLS) ## run test with the lowest declared version of each dependency, on Python 3.11 or 3.12
+test-floors: $(TOOLS) ## run test with the lowest declared version of each dependency
 	$(MAKE) VENV=$(FLOORS) PYTHON=$(BIN)/python $(FLOORS)/.tools
 	$(UV_ENV) $(BIN)/uv pip compile --quiet --python $(FLOORS) --resolution lowest-direct pyproject.toml >$(FLOORS)/lowest.txt
 	$(UV_ENV) $(BIN)/uv pip install --quiet --python $(FLOORS) -r $(FLOORS)/lowest.txt

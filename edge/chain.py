@@ -25,7 +25,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from edge.config.conditions import ReplyPredicate
 from edge.exchange import Exchange, Hooks, refuse
@@ -53,8 +53,6 @@ __all__ = [
 ]
 
 log = logging.getLogger(__name__)
-
-F = TypeVar("F")
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +90,7 @@ class Chain(Hooks):
         self.end = self._phase("on_end")[::-1]
         self.refused = self._phase("on_refused")
 
-    def filters(self, kind: type[F]) -> list[F]:
+    def filters[F](self, kind: type[F]) -> list[F]:
         return [step.filter for step in self.steps if isinstance(step.filter, kind)]
 
     def _phase(self, method: str) -> tuple[Callable[..., Any], ...]:

@@ -34,7 +34,7 @@ class VerifiedChain:
 
 def verified_chain(tls: ssl.SSLObject) -> VerifiedChain | None:
     """Return the chain that a full handshake verified, or None if it verified none."""
-    # `SSLObject.get_verified_chain` is public from Python 3.13, and wraps this method.
+    # `SSLObject.get_verified_chain` wraps this method, but returns only bytes, which would need parsing.
     connection: Any = tls
     chain = connection._sslobj.get_verified_chain()
     if not chain:

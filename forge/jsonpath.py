@@ -102,7 +102,7 @@ def _compile(path: str) -> JSONPath | CompoundJSONPath:
         return _ENVIRONMENT.compile("$" + _TOKEN.sub(_to_rfc9535, relative))
     except JSONPathError as error:
         raise InvalidJsonPath(f"{error.args[0]} in {path!r}") from None
-    except (RecursionError, ValueError, OverflowError):
+    except RecursionError, ValueError, OverflowError:
         raise InvalidJsonPath(f"cannot parse {path!r}") from None
 
 

@@ -70,10 +70,10 @@ class Loader(yaml.composer.Composer, yaml.CSafeLoader):
             self.anchors.pop(event.anchor, None)
         return super().compose_node(parent, index)
 
-    def resolve(self, kind: type[yaml.Node], value: str, implicit: Any) -> str:
+    def resolve(self, kind: Any, value: Any, implicit: Any) -> str:
         if kind is yaml.ScalarNode and implicit[0]:
             return "tag:yaml.org,2002:merge" if value == "<<" else _PLAIN
-        return str(super().resolve(kind, value, implicit))  # type: ignore[no-untyped-call]
+        return super().resolve(kind, value, implicit)
 
 
 for _tag in (_PLAIN, *(f"tag:yaml.org,2002:{name}" for name in ("merge", "int", "float", "bool"))):

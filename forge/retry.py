@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.progress import Cancel, Progress
-
-T = TypeVar("T")
 
 _FIRST_PAUSE_S = 0.5
 _LONGEST_PAUSE_S = 10.0
@@ -54,7 +51,7 @@ class Deadline:
         return self._cancel.wait(self.left if timeout is None else min(timeout, self.left)) or self.is_set()
 
 
-def retry(
+def retry[T](
     call: Callable[[], T],
     *,
     retries: int,

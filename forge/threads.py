@@ -7,10 +7,7 @@ from collections import deque
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
-from typing import Generic, TypeVar
 
-T = TypeVar("T")
-R = TypeVar("R")
 CANCEL_POLL_S = 0.1
 IMPORT_LOCK = threading.RLock()
 """The lock to hold for each import inside a function that a worker thread may call.
@@ -24,7 +21,7 @@ class CallAbandoned(Exception):
     """Raised by `call_until` when its caller stops waiting. The call continues on its daemon thread."""
 
 
-def parallel_map(function: Callable[[T], R], items: Sequence[T], workers: int) -> list[R]:
+def parallel_map[T, R](function: Callable[[T], R], items: Sequence[T], workers: int) -> list[R]:
     """Map a function over *items* in a thread pool, and return the results in order.
 
     An exception skips the items not yet started, and is raised when the others finish.
@@ -46,7 +43,7 @@ def parallel_map(function: Callable[[T], R], items: Sequence[T], workers: int) -
         return list(pool.map(call, items))
 
 
-def in_background(function: Callable[[], R], name: str | None = None) -> Future[R]:
+def in_background[R](function: Callable[[], R], name: str | None = None) -> Future[R]:
     """Call a function in a new daemon thread, and return a Future for its result.
 
     Unlike in a thread pool, a call that hangs does not delay the exit of the process.
@@ -86,7 +83,7 @@ def repeating(function: Callable[[], None], interval_s: float) -> Iterator[None]
         thread.join()
 
 
-def call_until(function: Callable[[], R], should_stop: Callable[[], bool]) -> R:
+def call_until[R](function: Callable[[], R], should_stop: Callable[[], bool]) -> R:
     """Run *function* in a thread, and return its result. Raises CallAbandoned once *should_stop* is true."""
     future = in_background(function)
     while not wait([future], CANCEL_POLL_S).done:
@@ -95,7 +92,7 @@ def call_until(function: Callable[[], R], should_stop: Callable[[], bool]) -> R:
     return future.result()
 
 
-class SharedCalls(Generic[R]):
+class SharedCalls[R]:
     """Wraps a read-only function, so that concurrent calls with equal arguments share one call."""
 
     def __init__(self, function: Callable[..., R]) -> None:
@@ -112,7 +109,7 @@ class SharedCalls(Generic[R]):
         return call.result()
 
 
-class BatchedCalls(Generic[T, R]):
+class BatchedCalls[T, R]:
     """Combines the single-item lookups of several threads into one call for many items.
 
     Threads that ask while a call runs share the next call. A thread therefore never gets the result of a call

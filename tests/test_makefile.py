@@ -28,7 +28,7 @@ def make(tmp_path):
 
 
 def test_a_missing_python_is_named(make):
-    assert "Python 3.11 or newer is needed" in make("PYTHON=no-such-python").stderr
+    assert "Python 3.14 or newer is needed" in make("PYTHON=no-such-python").stderr
 
 
 def test_a_missing_venv_package_is_named_and_leaves_nothing(make, tmp_path):

@@ -19,16 +19,12 @@ jobs:
         stage: [lint, test, slow, real]
     with:
       stage: ${{ matrix.stage }}
-      python: "3.11"
-  pythons:
+      python: "3.14"
+  newest-python:
     uses: ./.github/workflows/stage.yml
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.12", "3.13", "3.14", "3.15"]
     with:
       stage: test
-      python: ${{ matrix.python }}
+      python: "3.15"
   nightly:
     if: github.event_name == 'schedule'
     uses: ./.github/workflows/long.yml

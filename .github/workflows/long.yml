@@ -22,12 +22,12 @@ jobs:
     with:
       stage: ${{ matrix.stage }}
       parts: ${{ matrix.part }}
-      python: "3.12"
+      python: "3.14"
   floors:
     uses: ./.github/workflows/stage.yml
     with:
       stage: floors
-      python: "3.12"
+      python: "3.14"
   default-node:
     # The other jobs pin their node. This one uses what users get: the newest kind, with its default node.
     runs-on: ubuntu-24.04
@@ -35,6 +35,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: GOBIN="$HOME/.local/bin" go install sigs.k8s.io/kind@latest
-      - run: PRAXIS_COMPILE=0 pipx install .
+      - uses: actions/setup-python@v6
+      - run: PRAXIS_COMPILE=0 pipx install --python python3 .
       - run: praxis-forge --config environments/two-clusters/forge.yaml --runtime docker up --wait
       - run: praxis-forge --config environments/two-clusters/forge.yaml status

@@ -12,7 +12,7 @@ jobs:
         stage: [lint, test, slow, real]
     with:
       stage: ${{ matrix.stage }}
-      python: "3.11"
+      python: "3.14"
   long:
     uses: ./.github/workflows/long.yml
   sdist-and-pure-wheel:
@@ -22,7 +22,8 @@ jobs:
       - name: Check that the tag is the version
         run: grep -Fx "__version__ = \"${GITHUB_REF_NAME#v}\"" forge/__init__.py
       - run: pipx run build  # builds the wheel from the sdist
-      - run: pipx run --spec dist/*.whl praxis-forge --version
+      - uses: actions/setup-python@v6
+      - run: pipx run --python python3 --spec dist/*.whl praxis-forge --version
       - uses: actions/upload-artifact@v4
         with:
           name: sdist-and-pure-wheel
@@ -51,7 +52,7 @@ jobs:
       - uses: actions/checkout@v4
       - run: pipx run cibuildwheel --output-dir dist
         env:
-          CIBW_BUILD: cp311-* cp312-* cp313-* cp314-*
+          CIBW_BUILD: cp314-* cp315-*
           CIBW_SKIP: "*-musllinux_*"
           CIBW_ENVIRONMENT: PRAXIS_COMPILE=1
           CIBW_TEST_COMMAND: praxis-edge --version | grep compiled

@@ -33,7 +33,7 @@ def print_tables(console: Console, runs: Sequence[Run]) -> None:
         rows = list(_rows(own))
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         for row in rows:
-            console.print("  " + "  ".join(map(str.ljust, row, widths)).rstrip(), markup=False)
+            console.print("  " + "  ".join(map(str.ljust, row, widths, strict=False)).rstrip(), markup=False)
         for note in _notes(own):
             console.print(f"  {note}", style="dim", markup=False)
 

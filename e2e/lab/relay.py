@@ -71,7 +71,7 @@ class RequestRelay:
                         self._responses[number] = HttpResponse(
                             **fields | {"body": bytes.fromhex(fields["body"])}
                         )
-                    except (ValueError, TypeError):
+                    except ValueError, TypeError:
                         self._diagnostics = (self._diagnostics + line)[-300:]
                     self._changed.notify_all()
         with self._changed:

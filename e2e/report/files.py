@@ -21,7 +21,7 @@ def read_report(folder: Path) -> dict[str, Any] | None:
     """Load report.json; None if it is missing, unreadable or not from grid-e2e."""
     try:
         found = json.loads((folder / "report.json").read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return found if isinstance(found, dict) and found.get("apiVersion") == API_VERSION else None
 

@@ -63,7 +63,7 @@ def stream_error(response: HttpResponse) -> str:
         return response.error
     try:
         return str(json.loads(last)["error"]["code"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return response.error or "truncated"
 
 

@@ -55,5 +55,5 @@ def _paths(texts: Iterable[str]) -> tuple[Path, ...]:
 def _not_after(path: Path) -> float:
     try:
         return x509.load_pem_x509_certificates(path.read_bytes())[0].not_valid_after_utc.timestamp()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return math.inf

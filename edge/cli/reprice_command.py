@@ -180,7 +180,7 @@ def _configured_prices(config: Path) -> dict[Payee, PriceList]:
                 options = Options.model_validate(entry.options, context=loaded.load_context)
                 tariffs = read_tariffs(options)
                 tariffs |= declared_tariffs(options, tariffs, generated)
-            except (ValidationError, FilterConfigError):
+            except ValidationError, FilterConfigError:
                 raise UsageFileError(f"{config} has invalid prices: check it with -t") from None
             prices |= {tariff.payee: tariff.prices for tariff in tariffs.values()}
     return prices

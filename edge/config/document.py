@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
+from typing import Any
 
 import yaml
 
@@ -35,7 +36,7 @@ _PASTE_FAULTS = (
 class _Resolver(yaml.resolver.BaseResolver):
     """Types unquoted scalars without YAML 1.1's booleans, dates and base-60 numbers."""
 
-    def resolve(self, kind: type[yaml.Node], value: str, implicit: tuple[bool, bool]) -> str:
+    def resolve(self, kind: Any, value: Any, implicit: Any) -> str:
         if kind is yaml.ScalarNode:
             is_unquoted = implicit[0]
             if is_unquoted and value == "<<":
@@ -233,7 +234,7 @@ class _Reader:
         try:
             return self._constructor.construct_object(node)
         # PyYAML does not check a tagged value, so `!!bool x` and `!!timestamp x` fail with other errors.
-        except (yaml.YAMLError, ValueError, LookupError, AttributeError):
+        except yaml.YAMLError, ValueError, LookupError, AttributeError:
             self._problem(node, path, f"cannot be read as {node.tag.rpartition(':')[2]}")
             self.document.unread.add(path)
             return None

@@ -31,7 +31,7 @@ def _check_name(name: str) -> str:
 def _check_values(params: dict[str, Any]) -> dict[str, Any]:
     try:
         json.dumps(params, allow_nan=False)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise ValueError("must hold only values that JSON has") from None
     return params
 

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel, ConfigDict, ValidationInfo, model_validator
-
-M = TypeVar("M", bound=BaseModel)
 
 
 class StrictModel(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
 
-def rule(check: Callable[[M], None]) -> Any:
+def rule[M: BaseModel](check: Callable[[M], None]) -> Any:
     """Decorate a model's method as a cross-field validator, which raises ValueError to reject it.
 
     The validator is skipped when an invalid configuration is validated again in lenient mode. Its error has

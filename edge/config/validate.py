@@ -10,7 +10,7 @@ import types
 import typing
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Annotated, Any, Generic, TypeVar
+from typing import Annotated, Any
 
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
@@ -19,14 +19,12 @@ from edge.config.document import YamlDocument
 from edge.config.expand import LoadContext
 from edge.config.problems import ConfigProblem, Path, did_you_mean, nearest
 
-M = TypeVar("M", bound=BaseModel)
-
 _MAX_ERRORS = 500  # more than this means it is the wrong file
 _MISSING = object()
 
 
 @dataclass(frozen=True, slots=True)
-class ValidationResult(Generic[M]):
+class ValidationResult[M: BaseModel]:
     """The valid part of a value, and the problems of the rest.
 
     model: the model built from the valid part, or None if too little was valid.
@@ -40,7 +38,7 @@ class ValidationResult(Generic[M]):
     dropped: frozenset[Path]
 
 
-def validate_model(
+def validate_model[M: BaseModel](
     model: type[M],
     value: object,
     document: YamlDocument,

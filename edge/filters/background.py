@@ -13,5 +13,5 @@ def asks_for_background(request: Request) -> bool:
         return False
     try:
         return bytes(read_members(request.body).get("background", b"")) == b"true"
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False

@@ -11,7 +11,7 @@ import stat
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from pydantic import BaseModel
 
@@ -27,8 +27,6 @@ from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.own_request import Outbound
 from edge.wire.pool import Cluster
 from grid.contract.topology import Topology, Upstream
-
-T = TypeVar("T")
 
 _MAX_SECRET = 64 * 1024
 
@@ -58,7 +56,7 @@ class FilterStateStore:
     def begin(self) -> None:
         self._used = set()
 
-    def get_or_create(self, filter_id: str, kind: type[T], make: Callable[[], T]) -> T:
+    def get_or_create[T](self, filter_id: str, kind: type[T], make: Callable[[], T]) -> T:
         key = (filter_id, kind)
         self._used.add(key)
         existing = self._state.get(key)

@@ -114,7 +114,7 @@ def parse_retry_after(value: bytes, now: float) -> float | None:
     try:
         date = parsedate_tz(value.decode())
         seconds = float(value) if date is None else mktime_tz(date) - now
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return min(seconds, _MAX_RETRY_AFTER_S) if seconds > BRIEFLY_S else BRIEFLY_S
 

@@ -27,6 +27,6 @@ def replace_model_or_refuse(exchange: Exchange, model: str) -> Response | None:
     """
     try:
         replace_model(exchange.request, model)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return refuse(exchange, 400, "invalid_body", "The body is not a valid JSON object.")
     return None

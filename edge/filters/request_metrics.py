@@ -14,7 +14,7 @@ from edge.telemetry.metrics import METHODS, EdgeMetrics
 from edge.wire.faults import TIMEOUTS, UNAVAILABLE, Cause, End, RemoteFault
 from grid.telemetry.metrics import Cell, ObservationBuffer
 
-_COMPLETE: Final = End.COMPLETE  # on Python 3.11 an Enum member lookup costs as much as a call
+_COMPLETE: Final = End.COMPLETE  # saves the lookup of an Enum member for each request
 _NO_CONNECT_FAILURE: Final = (Cause.BUSY, Cause.DECLINED, Cause.SPENDING_CAP, Cause.SPENDING_UNSAVED)
 _BATCH_SIZE: Final = 64  # histogram observations
 _CLASSES: Final = tuple(f"{n}xx" for n in range(6))

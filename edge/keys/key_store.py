@@ -144,7 +144,7 @@ def configured_models(config: Path, environ: Mapping[str, str]) -> set[str] | No
 def _moment(given: str, now: float) -> datetime:
     try:
         return datetime.fromtimestamp(now + durations.seconds(given), UTC)
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return parse_time(given).astimezone(UTC)
 
 
@@ -155,7 +155,7 @@ def expiry_time(given: str, now: float) -> str:
     """
     try:
         moment = _moment(given, now)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise KeysUnchanged(
             "--expires takes a lifetime such as 30d or 12h, or a date such as 2027-01-31"
         ) from None

@@ -137,7 +137,7 @@ def _decode(item: Item, text: str) -> Entries:
     entries = Entries()
     try:
         rows, charges = _DECODE(text.replace(";", ","))
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         return entries
     for model, is_paid, counts in rows:
         entries.rows[UsageKey(item.day, item.name, item.detail, model, is_paid)] = Amounts(*counts)

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from edge.money import breakdowns
 from edge.money.bill import known_months
@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     import sqlite3
 
 _CENT: Final = 0.01
-
-_Versioned = TypeVar("_Versioned", Share, Breakdown)
 
 
 def daily_totals(
@@ -64,7 +62,9 @@ def daily_totals(
     return totals
 
 
-def _repeated(found: Sequence[_Versioned]) -> list[_Versioned]:
+def _repeated[Versioned: (Share, Breakdown)](
+    found: Sequence[Versioned],
+) -> list[Versioned]:
     """Return the duplicates in *found*: all but the highest version for each item and writer."""
     seen = set()
     repeated = []

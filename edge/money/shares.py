@@ -18,7 +18,7 @@ import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from pydantic import Field, FiniteFloat
 
@@ -57,7 +57,6 @@ _PRUNE: Final = """
         AND month < (SELECT max(month) FROM shares WHERE prefix = :prefix AND month < :month)
 """
 
-_Key = TypeVar("_Key")
 
 NO_STORE: Final = ""
 """The empty key prefix, under which a file keeps its own records apart from any store's.
@@ -160,9 +159,9 @@ def paid_through(account: str, payee: Payee, month: str) -> Share:
     return Share(Item(PAID_THROUGH, account, json.dumps(payee), f"{month}-01"), "any", 0, 1.0)
 
 
-def for_all_gateways(
-    own: Mapping[_Key, float], elsewhere: Mapping[_Key, float], corrections: Mapping[_Key, float]
-) -> dict[_Key, float]:
+def for_all_gateways[Key](
+    own: Mapping[Key, float], elsewhere: Mapping[Key, float], corrections: Mapping[Key, float]
+) -> dict[Key, float]:
     """Add up this file's amounts, other gateways' amounts and corrections, by key.
 
     Negative amounts from elsewhere are ignored, so only a correction can cancel a file's own spend.

@@ -65,6 +65,6 @@ def listed_tools(response: Json) -> list[Json] | None:
 def _response(text: bytes) -> Json | None:
     try:
         message = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return message if isinstance(message, dict) and ("result" in message or "error" in message) else None

@@ -46,7 +46,7 @@ class Spread(StrEnum):
     LEAST_REQUEST = "least_request"
 
 
-# On Python 3.11 an Enum member lookup costs as much as a call.
+# These save the lookup of an Enum member for each request.
 _DETERMINISTIC: Final = Spread.DETERMINISTIC
 _ROUND_ROBIN: Final = Spread.ROUND_ROBIN
 _AFFINITY: Final = Reason.AFFINITY

@@ -83,7 +83,7 @@ def _file_digests(file: object, load_context: LoadContext) -> set[bytes] | None:
     try:
         path = _FILE_PATH.validate_python(file, context=load_context)
         content = json.loads(SecretReader().read(path, limit=MAX_FILE_BYTES))
-    except (FilterConfigError, ValueError, RecursionError):
+    except FilterConfigError, ValueError, RecursionError:
         return None
     has_list = isinstance(content, dict) and isinstance(content.get("keys"), list)
     return _digests(content) if has_list else None
@@ -94,7 +94,7 @@ def _revoked_digests(file: object, load_context: LoadContext) -> set[bytes]:
     try:
         path = _FILE_PATH.validate_python(file, context=load_context)
         return _digests(read_revoked(path, SecretReader()))
-    except (FilterConfigError, ValueError):
+    except FilterConfigError, ValueError:
         return set()
 
 

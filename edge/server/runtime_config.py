@@ -8,7 +8,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-from edge.chain import Chain, F
+from edge.chain import Chain
 from edge.clusters.build import ManagedCluster
 from edge.config.load import LoadedConfig
 from edge.filters.context import FilterStateStore
@@ -67,7 +67,7 @@ class RuntimeConfig:
     topologies: dict[Path, Topology] = field(default_factory=dict)
     store: tuple[Store, StorePlan] | None = None
 
-    def filters(self, kind: type[F]) -> list[F]:
+    def filters[F](self, kind: type[F]) -> list[F]:
         return [each for chain in self.chains.values() for each in chain.filters(kind)]
 
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 import base64
 import struct
 from dataclasses import dataclass
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 import msgspec
 
 Api = Literal["chat", "completion"]
-T = TypeVar("T")
 _IDS = {"chat": "chatcmpl", "completion": "cmpl"}
 _OBJECTS = {"chat": "chat.completion", "completion": "text_completion"}
 
@@ -125,7 +124,7 @@ def read_embed(body: bytes) -> EmbeddingRequest:
     return params
 
 
-def _read(decoder: msgspec.json.Decoder[T], body: bytes) -> T:
+def _read[T](decoder: msgspec.json.Decoder[T], body: bytes) -> T:
     try:
         return decoder.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

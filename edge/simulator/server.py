@@ -125,7 +125,7 @@ class Simulator:
                 return self._refuse(ApiError(413, why, "invalid_request_error"), record)
             except ConnectionAborted:
                 return web.Response()  # never sent: the connection is closed
-            except (asyncio.CancelledError, ConnectionError):
+            except asyncio.CancelledError, ConnectionError:
                 record.outcome = record.outcome if record.fault else "gone"
                 raise
             finally:

@@ -12,9 +12,7 @@ import socket
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
-T = TypeVar("T")
 LookUp = Callable[[str], Awaitable[tuple[str, ...]]]
 """The type of a DNS lookup function, which returns a name's addresses, preferred first.
 
@@ -55,7 +53,7 @@ class DnsResolver:
         """
         try:
             return await self._look_up(host)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return ()
 
     def _forget(self, host: str, _: object) -> None:
@@ -70,7 +68,7 @@ def is_address(host: str) -> bool:
     return True
 
 
-async def connect_first(
+async def connect_first[T](
     addresses: Sequence[str], connect: Callable[[str], Awaitable[T]], timeout_s: float
 ) -> T:
     """Connect to each address in turn, and return the first connection that succeeds.

@@ -191,7 +191,7 @@ class WeightedTwoChoices(TwoChoices):
         return one if one.in_flight * other.weight <= other.in_flight * one.weight else other
 
 
-def _pick_by_weight(endpoints: Sequence[E], at: float) -> E:
+def _pick_by_weight[E: WeightedEndpoint](endpoints: Sequence[E], at: float) -> E:
     """Pick an endpoint with a probability proportional to its weight, from the random *at* in [0, 1)."""
     left = at * sum(endpoint.weight for endpoint in endpoints)
     for endpoint in endpoints:
@@ -258,7 +258,7 @@ def _hash(key: bytes) -> int:
 Name = Literal["round_robin", "least_connections", "p2c", "consistent_hash"]
 
 
-def build_strategy(
+def build_strategy[E: WeightedEndpoint](
     name: Name, endpoints: Sequence[E], draw: Callable[[], float] | None = None
 ) -> Strategy[E]:
     """Create a cluster's strategy. *draw* is the random source for p2c, seeded by the system by default."""

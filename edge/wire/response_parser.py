@@ -26,7 +26,7 @@ nginx allows 4-8 KiB and Envoy 60 KiB.
 """
 
 
-# On Python 3.11 an Enum member lookup costs as much as a call.
+# These save the lookup of an Enum member for each request.
 _LENGTH: Final = BodyFraming.LENGTH
 _CLOSE: Final = BodyFraming.CLOSE
 _HEAD: Final = BodyFraming.HEAD
@@ -142,7 +142,7 @@ class ResponseParser:
                 return
         try:
             self._parser.feed_data(data)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+        except httptools.HttpParserError, httptools.HttpParserUpgrade:
             # After a complete response this is only excess: keep the response and drop the connection.
             self.excess = self.complete
             self.faulty = not self.complete

@@ -19,7 +19,7 @@ from edge.wire.request_parser import IncomingRequest
 from edge.wire.sse import as_error_event, error_event, is_between_events, is_event_stream
 from edge.wire.upstream import UpstreamRequest
 
-# On Python 3.11 an Enum member lookup costs as much as a call.
+# These save the lookup of an Enum member for each request.
 _COMPLETE: Final = End.COMPLETE
 _LENGTH: Final = BodyFraming.LENGTH
 _HEAD: Final = BodyFraming.HEAD

@@ -37,11 +37,11 @@ def asks_for_stream(body: bytes | bytearray) -> bool:
     if len(body) - at <= _SHORT_REST and body[at - 1] != _BACKSLASH:
         try:
             return _is_stream_true(b"{" + bytes(body[at:]))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass
     try:
         return _is_stream_true(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return _parse_leniently(body).get("stream") in (True, "true")
 
 
@@ -58,7 +58,7 @@ def _parse_leniently(body: bytes | bytearray) -> dict[str, object]:
     """
     try:
         found = json.loads(body, strict=False)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return found if isinstance(found, dict) else {}
 

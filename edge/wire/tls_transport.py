@@ -269,7 +269,7 @@ class TlsTransport(Timer):
     def _handshake(self) -> None:
         try:
             self._tls.do_handshake()
-        except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError:
             self._flush()
             return
         except ssl.SSLError as error:

@@ -16,9 +16,7 @@ import warnings
 from collections.abc import Callable, Collection
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any, NoReturn, TypeVar
-
-T = TypeVar("T")
+from typing import Any, NoReturn
 
 _SUPERVISOR_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
@@ -26,7 +24,7 @@ _SUPERVISOR_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 class InlineExecutor(ThreadPoolExecutor):
     """An executor that runs each call at once, so that `asyncio.to_thread` uses no other thread."""
 
-    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+    def submit[T](self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         future: Future[T] = Future()
         try:
             future.set_result(fn(*args, **kwargs))
@@ -35,10 +33,10 @@ class InlineExecutor(ThreadPoolExecutor):
         return future
 
 
-def outside_tasks(call: Callable[[], T]) -> asyncio.Future[T]:
+def outside_tasks[T](call: Callable[[], T]) -> asyncio.Future[T]:
     """Run *call* as an event loop callback, outside any task, and return a future for its result.
 
-    From Python 3.14, a child that is forked within a task could inherit that task.
+    A child that is forked within a task could inherit that task.
     """
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()

@@ -10,14 +10,14 @@ spec:
     provider: auto
   images:
     # The embedded runtime runs each service's args directly.
-    - name: python:3.12-slim
+    - name: python:3.15-slim
       process: []
   lists:
     servers: [primary, standby]
   services:
     - repeat: server in lists.servers
       name: "{{ server }}"
-      image: python:3.12-slim
+      image: python:3.15-slim
       network: environment
       args: [python3, /app/server.py, "{{ server }}"]
       volumes:
@@ -31,7 +31,7 @@ spec:
         timeout: 1s
         retries: 100
     - name: proxy
-      image: python:3.12-slim
+      image: python:3.15-slim
       network: environment
       args:
         - python3

@@ -33,7 +33,7 @@ spec:
 
   inputs:
     - name: GRID_BASE
-      default: python:3.12-slim
+      default: python:3.14-slim
       secret: false
   images:
     - name: praxis-grid/praxis:dev

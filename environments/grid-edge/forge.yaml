@@ -51,7 +51,7 @@ spec:
       default: "8444"
       secret: false
     - name: GRID_BASE
-      default: python:3.12-slim
+      default: python:3.14-slim
       secret: false
     - name: PRAXIS_COMPILE  # 1 compiles the gateway, which takes minutes after each edit
       default: "0"

@@ -10,7 +10,7 @@ spec:
     provider: docker
     clusterPrefix: helm
   inputs:
-    - {name: WEB_IMAGE, default: "python:3.12-slim", secret: false}
+    - {name: WEB_IMAGE, default: "python:3.15-slim", secret: false}
   network:
     loadBalancer: {type: none}
   images:

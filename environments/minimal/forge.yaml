@@ -10,11 +10,11 @@ spec:
     provider: auto
   images:
     # The embedded runtime runs each service's args directly.
-    - name: python:3.12-slim
+    - name: python:3.15-slim
       process: []
   services:
     - name: store
-      image: python:3.12-slim
+      image: python:3.15-slim
       network: environment
       args: [python3, /app/store.py]
       volumes:
@@ -24,7 +24,7 @@ spec:
       restart: unless-stopped
       healthCheck: {type: http, port: 8081, path: /healthz, interval: 500ms, timeout: 2s, retries: 20}
     - name: web
-      image: python:3.12-slim
+      image: python:3.15-slim
       network: environment
       dependsOn: [store]
       args: [python3, /app/web.py]

@@ -10,7 +10,7 @@ spec:
     provider: auto
     clusterPrefix: two
   inputs:
-    - {name: ECHO_BASE, default: "python:3.12-slim", secret: false}
+    - {name: ECHO_BASE, default: "python:3.15-slim", secret: false}
   network:
     crossCluster: true
     loadBalancer: {type: metallb, poolSize: 8}

@@ -5,12 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from forge.durations import duration_in
 from forge.errors import UsageError
 
-Duration: TypeAlias = str | float
+type Duration = str | float
 """Seconds, or text such as `500ms`, `5s` or `1m30s`."""
 
 
@@ -71,5 +70,5 @@ def parse_bounds(assignments: Iterable[str], names: Collection[str] | None = Non
 def _number(duration: Duration) -> float:
     try:
         return duration_in("s", duration)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return math.nan

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Self, cast
 
 from forge.api import verdicts
 from forge.api.addresses import Address
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
     from forge.host.kube.client import KubernetesClient
     from forge.host.kube.session import ApiSession
 
-T = TypeVar("T")
 _RUNTIMES = ("auto", "docker", "podman", "embedded")
 _WITHHELD = "(withheld, because the lab's secrets cannot be read)"
 _BUNDLE_TAIL = 10_000
@@ -436,7 +435,7 @@ class Lab:
         self._timeline.traffic.append(traffic)
         return traffic
 
-    def wait_until(self, condition: Callable[[], T], *, within: Duration, name: str = "") -> T:
+    def wait_until[T](self, condition: Callable[[], T], *, within: Duration, name: str = "") -> T:
         """Call a function until it returns a true value, and return that. An exception counts as false.
 
         It fails after *within*, even if the call hangs. `lab.bounds[name]`, which `--forge-bound` sets,
@@ -459,7 +458,7 @@ class Lab:
             raise AssertionError(measured.violation)
         return cast("T", waited.value)
 
-    def run_async(self, awaitable: Awaitable[T]) -> T:
+    def run_async[T](self, awaitable: Awaitable[T]) -> T:
         """Await an awaitable on the event loop of `traffic` and `wait_until`, and return its result.
 
         A synchronous test can thus use the same async client as their functions.

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
 
 from forge.app.adapters import Adapters
 from forge.app.lab import LocatedLab
@@ -22,8 +21,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.values import Owner, Plan
 
-T = TypeVar("T")
-UseCase = Callable[[RunListener, Cancel, RunOptions], T]
+type UseCase[T] = Callable[[RunListener, Cancel, RunOptions], T]
 OnEvent = Callable[[ActionEvent], None]
 
 log = logging.getLogger("forge")
@@ -65,7 +63,7 @@ class Runner:
                     error.add_note(line)
                 raise
 
-    def change(self, use_case: UseCase[T], on_event: OnEvent | None = None) -> T:
+    def change[T](self, use_case: UseCase[T], on_event: OnEvent | None = None) -> T:
         """Call *use_case*, the function behind a command that changes the lab, and return its result.
 
         It runs in a thread, so that Ctrl-C cancels it and is raised only once the state is saved.

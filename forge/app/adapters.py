@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from forge.app.lab import LocatedLab, open_attached_host
 from forge.errors import ForgeError
@@ -33,8 +33,6 @@ if TYPE_CHECKING:
     from forge.plan.interfaces.resource_kind import LabAdapters
     from forge.plan.interfaces.tools import Tools
     from forge.spec.model import Environment
-
-T = TypeVar("T")
 
 
 class Adapters:
@@ -168,14 +166,14 @@ class Adapters:
     def _state_dir(self) -> Path:
         return self._lab.state_dir
 
-    def _open(self, name: str, make: Callable[[], T]) -> T:
+    def _open[T](self, name: str, make: Callable[[], T]) -> T:
         with self._lock:
             if name not in self._opened:
                 self._opened[name] = make()
             return cast("T", self._opened[name])  # each name has one factory
 
 
-AdaptersFactory: TypeAlias = "Callable[[LocatedLab, str, Owner], resource_kind.LabAdapters]"
+type AdaptersFactory = Callable[[LocatedLab, str, Owner], resource_kind.LabAdapters]
 """The type of a function that creates a lab's adapters from the lab, its runtime and its owner."""
 
 

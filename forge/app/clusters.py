@@ -177,7 +177,7 @@ def _record_merge(lab: LocatedLab, file: Path) -> None:
 def _merged_files(lab: LocatedLab) -> tuple[str, ...]:
     try:
         found = json.loads(_merge_list(lab).read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ()
     return tuple(map(str, found)) if isinstance(found, list) else ()
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from forge.app.own_file import require_own_file
 from forge.errors import ToolMissing, UsageError
@@ -372,7 +372,7 @@ def _flags_of_test(state_dir: Path) -> ComposeRequest:
     try:
         files, profiles, env_files = json.loads(os.environ[TESTED_LAB])[str(state_dir)]
         return ComposeRequest(tuple(files), tuple(profiles), tuple(env_files))
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return NO_FLAGS
 
 
@@ -440,7 +440,7 @@ def open_attached_host(runtime: str, state_dir: Path) -> AttachedHost:
     return AttachedHost(state_dir, Engine(runtime), lambda: _required_attachment(state_dir))
 
 
-HostFactory: TypeAlias = "Callable[[str, Path], Host]"
+type HostFactory = Callable[[str, Path], Host]
 
 
 def now() -> float:

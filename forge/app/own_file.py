@@ -67,5 +67,5 @@ def _declared_name(file: Path) -> str:
     try:
         document = yaml.load(file.read_bytes(), yaml.BaseLoader)  # noqa: S506 - it makes only strings
         return str(document["metadata"]["name"])
-    except (OSError, yaml.YAMLError, KeyError, TypeError, RecursionError):
+    except OSError, yaml.YAMLError, KeyError, TypeError, RecursionError:
         return ""

@@ -90,7 +90,7 @@ def name_that_fits(name: str, compose_file: Path) -> str:
     try:
         document = yaml.load(compose_file.read_bytes(), yaml.BaseLoader)  # noqa: S506 - it makes only strings
         longest = max(document["services"], key=len)
-    except (OSError, yaml.YAMLError, KeyError, TypeError, ValueError, RecursionError):
+    except OSError, yaml.YAMLError, KeyError, TypeError, ValueError, RecursionError:
         return name  # `plan` says what is wrong with the file
     room = MAX_DERIVED - len(f"-{longest}-99")
     return name[: max(room, 1)].rstrip("-")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import TypeVar
 
 from forge.errors import OperationFailed
 from forge.plan.interfaces.kube import Kube
@@ -13,7 +12,6 @@ from forge.plan.values import Recorded
 from forge.stack.objects.drift import is_helm_ref
 from forge.stack.readiness.rollout import KINDS
 
-T = TypeVar("T")
 _PROGRAMS = {*(("apps/v1", kind) for kind in (*KINDS, "ReplicaSet")), ("batch/v1", "Job"), ("v1", "Pod")}
 
 
@@ -49,7 +47,7 @@ def ref_of(live: Object) -> ObjectRef:
     return replace(ObjectRef.of(live), uid=live["metadata"]["uid"])
 
 
-def unless_refused(read: Callable[[], T]) -> T | None:
+def unless_refused[T](read: Callable[[], T]) -> T | None:
     """Call *read* and return its result, or None if the Kubernetes request fails with a permanent error.
 
     An example is a request that RBAC forbids in a cluster that Forge did not create. A transient error is

@@ -144,6 +144,6 @@ def _serves_a_burst(probe: Probe, alone_s: float) -> bool:
     began = time.monotonic()
     try:
         parallel_map(lambda _: probe(), range(_BURST), _BURST)
-    except (RequestFailed, httpx.HTTPError):
+    except RequestFailed, httpx.HTTPError:
         return False
     return not is_overdue(time.monotonic() - began, alone_s)

@@ -7,7 +7,7 @@ from importlib.util import find_spec
 
 WARNING = (
     "CEL validation rules (x-kubernetes-validations) are not enforced because cel-expr-python is not "
-    "installed; use Python 3.11 to 3.14 on glibc, or --runtime docker"
+    "installed; use Python 3.14 on glibc, or --runtime docker"
 )
 
 

@@ -8,12 +8,11 @@ import re
 from collections.abc import Callable
 from itertools import combinations
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from forge.embedded import daemon
 from forge.embedded.lb import pools
 
-T = TypeVar("T")
 Range = tuple[int, int]
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 _MAX_NAME_LENGTH = 63
@@ -66,7 +65,7 @@ def parse(arguments: list[str]) -> daemon.ClusterSettings:
     )  # fmt: skip
 
 
-def _argument_type(check: Callable[[str], T]) -> Callable[[str], T]:
+def _argument_type[T](check: Callable[[str], T]) -> Callable[[str], T]:
     """Wrap a validator so that argparse prints its ValueError message instead of a generic one."""
 
     def read(text: str) -> T:

@@ -18,7 +18,7 @@ def read(file: Path) -> dict[str, Any]:
     """Return the JSON object in a cache file, or an empty dict if the file is missing or damaged."""
     try:
         return dict(json.loads(file.read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return {}
 
 

@@ -61,6 +61,6 @@ class DigestCache:
         if self._stored is None:
             try:
                 self._stored = dict(json.loads(self._file.read_bytes()))
-            except (OSError, ValueError, TypeError):
+            except OSError, ValueError, TypeError:
                 self._stored = {}
         return self._stored

@@ -11,7 +11,6 @@ import posixpath
 import stat
 from collections.abc import Callable, Iterator
 from pathlib import Path, PurePosixPath
-from typing import TypeVar
 
 from forge import atomic
 from forge.errors import OperationFailed
@@ -23,8 +22,6 @@ from forge.spec.files import resolve
 
 MAX_BYTES = 64 * 1024 * 1024
 """Size limit for reading a file into memory; a large manifest is about 1 MB."""
-
-T = TypeVar("T")
 
 
 class LabFiles:
@@ -158,7 +155,7 @@ class LabFiles:
         try:
             with os.scandir(self.path(path)) as entries:
                 return sorted(entries, key=lambda entry: entry.name)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
 
     def _unreadable(self, path: str, why: str) -> OperationFailed:
@@ -173,14 +170,14 @@ class LabFiles:
     def exists(self, path: str) -> bool:
         try:
             return self.path(path).exists()
-        except (OSError, OperationFailed):
+        except OSError, OperationFailed:
             return False
 
     def folder(self, path: str) -> tuple[str, ...] | None:
         full_path = self.path(path)
         try:
             return tuple(sorted(entry.name for entry in full_path.iterdir()))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         except OSError as error:
             raise self._unreadable(path, error.strerror or str(error)) from None
@@ -210,7 +207,7 @@ class LabFiles:
             except OSError:
                 return
 
-    def _try_write(self, path: str, call: Callable[[], T]) -> T:
+    def _try_write[T](self, path: str, call: Callable[[], T]) -> T:
         try:
             return call()
         except (OSError, ValueError) as error:

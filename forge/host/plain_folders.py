@@ -16,7 +16,7 @@ _NOT_THE_PROJECTS = frozenset({"pyvenv.cfg", "CACHEDIR.TAG", *DATABASE_MARKERS})
 
 
 def project_files(top: Path, *, obeys_gitignore: bool) -> Iterator[Path]:
-    """Yield the files at or below a path, without hidden folders, installed packages, caches and databases."""
+    """Yield the files at or below a path, without hidden folders, packages, caches and databases."""
     if top.is_file():
         yield top
     rules: dict[Path, list[tuple[Path, GitIgnoreSpec]]] = {}

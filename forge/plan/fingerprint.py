@@ -17,7 +17,7 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import Field, fields, is_dataclass, replace
-from typing import Any, TypeVar
+from typing import Any
 
 from forge.plan.resources import (
     HASHED_IF_SET,
@@ -30,8 +30,6 @@ from forge.plan.resources import (
     Secret,
 )
 from forge.plan.values import Desired, Observed, Recorded
-
-T = TypeVar("T", Desired, Observed, Recorded)
 
 LENGTH = 32
 """The number of hex digits in a fingerprint: 128 bits, and short enough to read in a label."""
@@ -47,7 +45,7 @@ def fingerprint(resource: Resource | LabResource) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:LENGTH]
 
 
-def keyed(item: T, key: bytes) -> T:
+def keyed[T: (Desired, Observed, Recorded)](item: T, key: bytes) -> T:
     """Return *item* with an HMAC in place of each plain hash that may cover a secret."""
     if item.key.traits.keyed_field == "fingerprint" and item.fingerprint:
         return replace(item, fingerprint=keyed_hash(item.fingerprint, key))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 FIELD_MANAGER = "praxis-forge"
 """The field manager name under which Forge applies its own manifests to a Kubernetes API."""
@@ -16,7 +16,7 @@ _SELF_DELETING_UNWATCHED = "ttl"
 Those releases did not record how such a Job ended.
 """
 
-Object: TypeAlias = dict[str, Any]
+type Object = dict[str, Any]
 """A Kubernetes object as decoded JSON."""
 
 

@@ -1,7 +1,7 @@
 """TCP and HTTP probes with the kubelet's semantics.
 
 One deadline covers a whole probe. httpx's timeouts apply to each read, which a peer that sends a byte every
-second never exceeds. `asyncio.wait_for` is not used, because on Python 3.11 it can lose a cancellation.
+second never exceeds.
 """
 
 from __future__ import annotations

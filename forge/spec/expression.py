@@ -157,7 +157,7 @@ def bind(words: tuple[str, ...], scope: Mapping[str, object]) -> tuple[str, ...]
     """
     try:
         bound = tuple(as_text(_walk(key, scope)) if (key := _key(word)) else word for word in words)
-    except (UndefinedPath, ValueError):
+    except UndefinedPath, ValueError:
         return None
     return None if any(map(_key, bound)) else bound  # a value in brackets is not another key
 

@@ -247,7 +247,7 @@ def _address_range(value: str) -> str:
             first, last = network[1], network[-2]
         else:
             first, last = (ipaddress.IPv4Address(end.strip()) for end in value.split("-"))
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         raise field_error("FG0114", f'"{value[:64]}" is not a range of IPv4 addresses', help_) from None
     if not 0 <= int(last) - int(first) < _MAX_POOL:
         raise field_error("FG0114", f'"{value}" must have 1 to {_MAX_POOL} addresses', help_)

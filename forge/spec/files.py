@@ -76,7 +76,7 @@ class FolderFiles:
                 # Windows PowerShell writes redirected output as UTF-16 with a byte order mark.
                 is_utf16 = file.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
             return target.read_text("utf-16" if is_utf16 else "utf-8")
-        except (OSError, UnicodeDecodeError):
+        except OSError, UnicodeDecodeError:
             return None
 
     def _inside(self, path: str, root: str) -> Path | None:
@@ -87,13 +87,13 @@ class FolderFiles:
         try:
             boundary = resolve(self.folder / root)
             target = resolve(self.folder / path)
-        except (OSError, ValueError, RuntimeError):
+        except OSError, ValueError:
             return None
         return target if target.is_relative_to(boundary) else None
 
 
 def resolve(path: Path) -> Path:
-    """Resolve a path that need not exist. A symlink loop raises OSError, or before 3.13 RuntimeError."""
+    """Resolve a path that need not exist. A symlink loop raises OSError."""
     resolved = path.resolve()
     try:
         resolved.stat()

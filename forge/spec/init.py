@@ -43,12 +43,12 @@ spec:
 
   images:
     # On embedded, this command replaces the image; [] runs the service's args directly.
-    - name: python:3.12-slim
+    - name: python:3.15-slim
       process: []
 
   services:
     - name: api
-      image: python:3.12-slim
+      image: python:3.15-slim
       network: environment
       args: [python3, -m, http.server, "8000"]
       ports:
@@ -64,7 +64,7 @@ spec:
         retries: 20
 
     - name: web
-      image: python:3.12-slim
+      image: python:3.15-slim
       network: environment
       # api has a health check, so web starts once it is healthy.
       dependsOn: [api]

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from functools import reduce
 from operator import not_, or_
-from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import Field, GetCoreSchemaHandler, GetPydanticSchema
 from pydantic_core import CoreSchema, core_schema
@@ -34,7 +34,7 @@ def _any_step_type(_: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
 
 
 if TYPE_CHECKING:  # other code sees only what every type states
-    Step: TypeAlias = "StepType | ForEachStep"
+    type Step = "StepType | ForEachStep"
 else:
     Step = Annotated[BaseStep, GetPydanticSchema(_any_step_type)]
 

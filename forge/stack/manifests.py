@@ -134,7 +134,7 @@ def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
     if text.lstrip()[:1] == "{":
         try:
             documents = list(_json_stream(text))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass
         else:
             yield from documents

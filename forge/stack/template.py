@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from forge.errors import OperationFailed
 from forge.plan.facts import RuntimeFacts
@@ -38,7 +38,6 @@ MAX_FILE_BYTES = 1024 * 1024
 """Size limit of a rendered file. A Kubernetes object is at most 1.5 MiB."""
 
 Scope = Mapping[str, object]
-T = TypeVar("T")
 
 
 class TemplateFailed(OperationFailed):
@@ -138,7 +137,7 @@ def render(
     return "".join(parts)
 
 
-def _value(expression: Expression, values: Scope, convert: Callable[[object], T]) -> T:
+def _value[T](expression: Expression, values: Scope, convert: Callable[[object], T]) -> T:
     shown = f"{{{{ {expression} }}}}"
     try:
         value = look_up(expression.words, values)

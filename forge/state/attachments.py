@@ -40,7 +40,7 @@ def read(state_dir: Path) -> Attachment | None:
         return _codec().validate_json((state_dir / FILE).read_bytes())
     except FileNotFoundError:
         return None
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         hint = (
             f"delete {shlex.quote(str(state_dir / FILE))} and attach again, which keeps the record of faults"
         )
@@ -65,7 +65,7 @@ def of_other_folders(state_dir: Path) -> list[Attachment]:
         if file.parent != state_dir:
             try:
                 found.append(_codec().validate_json(file.read_bytes()))
-            except (OSError, ValidationError):
+            except OSError, ValidationError:
                 continue
     return found
 

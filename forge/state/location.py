@@ -96,7 +96,7 @@ def has_lab(state_dir: Path, environment_id: str) -> bool:
     """Whether *state_dir* holds a readable state file of the lab with this ID."""
     try:
         return bool(json.loads((state_dir / STATE_FILE).read_bytes())["environmentId"] == environment_id)
-    except (OSError, ValueError, KeyError, TypeError, RecursionError):
+    except OSError, ValueError, KeyError, TypeError, RecursionError:
         return False
 
 

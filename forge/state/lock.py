@@ -173,5 +173,5 @@ def _read_holder(path: Path) -> LockHolder | None:
         return LockHolder(
             int(fields["pid"]), str(fields["command"]), float(fields["since"]), str(fields["directory"])
         )
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None

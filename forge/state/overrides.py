@@ -58,9 +58,9 @@ def read_overrides(state_dir: Path) -> Overrides:
     path = state_dir / OVERRIDES_FILE
     try:
         return Overrides.model_validate_json(path.read_bytes())
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return Overrides()
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         hint = "delete it, then rerun `up` with your --name and --set flags"
         raise OperationFailed("FG0201", f"cannot read {path}", hint=hint, changed=False) from None
 
@@ -99,6 +99,6 @@ def forget_compose_flags(state_dir: Path) -> bool:
         if rest != saved:
             atomic.write(state_dir / OVERRIDES_FILE, rest.model_dump_json(exclude_defaults=True).encode())
     # `down` must work with a damaged file and on a full disk.
-    except (OperationFailed, OSError):
+    except OperationFailed, OSError:
         pass
     return True

@@ -51,5 +51,5 @@ def _read(file: Path) -> tuple[str, dict[str, bool]]:
     try:
         content = json.loads(file.read_bytes())
         return str(content["root"]), dict(content["wasJob"])
-    except (OSError, ValueError, TypeError, KeyError):
+    except OSError, ValueError, TypeError, KeyError:
         return "", {}

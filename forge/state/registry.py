@@ -118,5 +118,5 @@ def _read(file: Path) -> RegistryEntry | None:
     try:
         found = json.loads(file.read_text(encoding="utf-8"))
         return RegistryEntry(**{name: str(value) for name, value in found.items()})
-    except (OSError, ValueError, TypeError, AttributeError):
+    except OSError, ValueError, TypeError, AttributeError:
         return None

@@ -74,7 +74,7 @@ class StateStore:
             with suppress(FileNotFoundError):
                 log = self.log.read_bytes()
             text = self.path.read_text(encoding="utf-8")
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             known = self._recover(self.directory)
             return known and replace(known, kept=self.kept(), key=self._key())
         except (OSError, UnicodeDecodeError) as error:
@@ -98,7 +98,7 @@ class StateStore:
                 try:
                     saved = json.loads((self.directory / CAPTURES).read_bytes())[key]
                     record["captures"] = {name: saved[name] for name in names}
-                except (OSError, ValueError, KeyError, TypeError):
+                except OSError, ValueError, KeyError, TypeError:
                     record["pending"] = True
 
     def _save_captures(self, state: State) -> None:
@@ -114,7 +114,7 @@ class StateStore:
         """Return the saved fingerprint key, or a new one that the next write saves."""
         try:
             return self.key_path.read_bytes() or os.urandom(32)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return os.urandom(32)
         except OSError as error:
             what, hint = f"cannot read {self.key_path}", "fix its permissions"
@@ -223,7 +223,7 @@ class StateStore:
     def _can_restore(self) -> bool:
         try:
             from_json(json.loads(self.backup.read_text(encoding="utf-8")), str(self.backup))
-        except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError, ForgeError):
+        except OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError, ForgeError:
             return False
         return True
 
@@ -248,7 +248,7 @@ def _replay(document: Any, log: bytes) -> Any:
     for line in log.split(b"\n")[:-1]:
         try:
             environment_id, generation, key, record = json.loads(line)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             break
         if (environment_id, generation) != (document["environmentId"], document["generation"] + 1):
             break

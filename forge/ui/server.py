@@ -117,7 +117,7 @@ class _Page:
     async def _fault(self, request: web.Request) -> web.Response:
         try:
             wanted = msgspec.json.decode(await request.read(), type=_FaultRequest)
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeError, RecursionError:
             raise web.HTTPBadRequest(text="Send JSON with `id`, `command` and any `choices`.") from None
         # The process waits for this thread, so an interrupted change still saves the state.
         if problem := await asyncio.to_thread(self._run, wanted):

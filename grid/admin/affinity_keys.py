@@ -82,7 +82,7 @@ def read_held(folder: GridFolder, site: str) -> AffinityKeys | None:
     data = site_secrets.read_secret(folder, site, _SECRET)
     try:
         return AffinityKeys.of(data[_IN_USE], *parse_accepted(data.get(_ACCEPTED, b"")))
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise AdminError(f"{folder.root / name} has no valid affinity keys; restore it") from None
 
 

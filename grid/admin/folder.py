@@ -23,7 +23,6 @@ import codecs
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 import yaml
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -31,7 +30,6 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from grid import atomic
 from grid.admin import git
 
-T = TypeVar("T")
 _MAX_BYTES = 1 << 20
 _MALFORMED = (ValueError, TypeError, LookupError, RecursionError, UnsupportedAlgorithm, yaml.YAMLError)
 
@@ -63,7 +61,7 @@ class GridFolder:
         found = (path.stem.rpartition("-")[2] for path in self.root.glob(pattern.format("*")))
         return max((int(number) for number in found if number.isdecimal()), default=0)
 
-    def read(self, name: str, parse: Callable[[bytes], T], remedy: str, *, is_text: bool = True) -> T:
+    def read[T](self, name: str, parse: Callable[[bytes], T], remedy: str, *, is_text: bool = True) -> T:
         """Read the file *name* and return the result of *parse* on its content.
 
         Raises AdminError if the file is unreadable, over 1 MiB or malformed. *remedy* is the advice in that

@@ -21,6 +21,6 @@ def would_commit(path: Path) -> bool | None:
     argv = ["git", "-C", str(folder), "check-ignore", "--quiet", "--", path.name]
     try:
         done = subprocess.run(argv, capture_output=True, check=False, timeout=60)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     return {_IGNORED: False, _NOT_IGNORED: True}.get(done.returncode)

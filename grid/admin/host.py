@@ -108,7 +108,7 @@ def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> list[st
     try:
         changed = _with_trust(text, network["spec"]["trust"])
         is_intact = yaml.safe_load(changed) == network
-    except (KeyError, yaml.YAMLError):
+    except KeyError, yaml.YAMLError:
         changed = text
         is_intact = False
     if not is_intact:

@@ -20,7 +20,7 @@ def unpack(text: str) -> bytes:
     inflater = zlib.decompressobj()
     try:
         data = inflater.decompress(base64.b64decode(text, validate=True), MAX_UNPACKED_BYTES + 1)
-    except (ValueError, zlib.error):
+    except ValueError, zlib.error:
         raise ValueError("is not zlib data in base64") from None
     if len(data) > MAX_UNPACKED_BYTES:
         raise ValueError(f"expands to more than {MAX_UNPACKED_BYTES} bytes")

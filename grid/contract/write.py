@@ -107,7 +107,7 @@ def write(overlay: Overlay, texts: Iterable[str] | None = None) -> bytes:
         head["packed_candidates"] = overlay.packed.text
     lines = [f"  {_json(name)}: {_json(value)},\n" for name, value in head.items()]
     texts = map(routed_text, overlay.listed) if texts is None else texts
-    scored = map(_with_score, texts, overlay.listed)
+    scored = map(_with_score, texts, overlay.listed, strict=False)
     candidates = ",\n".join([f"    {line}" for line in scored])
     body = f"[\n{candidates}\n  ]" if candidates else "[]"
     return f'{{\n{"".join(lines)}  "candidates": {body}\n}}\n'.encode()

@@ -7,7 +7,7 @@ snake case. `kubectl explain` shows a field's description, or else the docstring
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from pydantic.alias_generators import to_camel
@@ -132,10 +132,7 @@ class ResourceInvalid(Exception):
         self.problems = problems
 
 
-V = TypeVar("V", bound=ResourceModel)
-
-
-def read(model: type[V], kind: str, document: Mapping[str, Any]) -> V:
+def read[V: ResourceModel](model: type[V], kind: str, document: Mapping[str, Any]) -> V:
     """Parse *document* with the given model. Raises ResourceInvalid listing every error."""
     try:
         return model.model_validate(document)

@@ -41,7 +41,7 @@ class OwnedMetadata(Metadata):
             owned.update(_declarable(entry.get("fieldsV1"), "f:"))
         try:
             applied = frozenset(_declarable(json.loads(metadata["annotations"][_LAST_APPLIED]), ""))
-        except (KeyError, TypeError, ValueError, RecursionError):
+        except KeyError, TypeError, ValueError, RecursionError:
             applied = frozenset()
         found = {"ours": ours, "theirs": theirs, "lastApplied": applied}
         return {**metadata, **{name: _shared(frozenset(paths)) for name, paths in found.items()}}

@@ -8,13 +8,10 @@ Source: Shapiro et al. 2011, "A comprehensive study of CRDTs", 3.2.1.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Lww(Generic[T]):
+class Lww[T]:
     """A last-writer-wins register. A None value is a tombstone.
 
     `writer` is a site name. Revisions start at 1, and a writer never reuses one for a different value.

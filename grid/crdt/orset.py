@@ -12,9 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Mapping
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
-
-T = TypeVar("T", bound=Hashable)
 
 Dot = tuple[str, int]
 """The id of one add operation on an OR-Set: the site that added, and its count of adds, from 1."""
@@ -62,7 +59,7 @@ class Context:
 
 
 @dataclass(frozen=True, slots=True)
-class OrSet(Generic[T]):
+class OrSet[T: Hashable]:
     """An observed-remove set, in which an add wins over a concurrent remove.
 
     `dots` maps each item to the ids, as (origin, count), of the adds that put it there.

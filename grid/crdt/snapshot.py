@@ -9,13 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from grid.crdt.gcounter import GCounter
 from grid.crdt.lww import Lww
 from grid.crdt.orset import OrSet
 
-P = TypeVar("P")
 """The provider record type: any comparable, immutable value."""
 
 MAX_SHARES = 1024
@@ -38,7 +36,7 @@ class Capability:
 
 
 @dataclass(frozen=True, slots=True)
-class Share(Generic[P]):
+class Share[P]:
     """The providers, capabilities and tenant spend that one site replicates to the other sites.
 
     A provider's value is None once it is removed. Spend is in cents.
@@ -71,7 +69,7 @@ class Share(Generic[P]):
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshot(Generic[P]):
+class Snapshot[P]:
     """The replicated state of all known sites: one `Share` for each (network, origin site)."""
 
     shares: Mapping[ShareKey, Share[P]] = field(default_factory=dict)
@@ -119,7 +117,7 @@ class Snapshot(Generic[P]):
         return Snapshot({key: share for key, share in self.shares.items() if key[1] not in gone})
 
 
-def _merged(
+def _merged[P](
     mine: Mapping[str, Lww[P | None]], theirs: Mapping[str, Lww[P | None]]
 ) -> Mapping[str, Lww[P | None]]:
     merged = dict(mine)

@@ -87,7 +87,7 @@ def parse_manifests(file: str, content: bytes, namespace: str) -> tuple[Document
         where = f"{file}:{mark.line + 1}" if mark else file
         raise FolderError(f"{where}: not valid YAML; check its indentation and quotes") from None
     # PyYAML does not check a tagged value, so `!!bool x` and `!!timestamp x` fail with other errors.
-    except (yaml.YAMLError, ValueError, RecursionError, LookupError, AttributeError):
+    except yaml.YAMLError, ValueError, RecursionError, LookupError, AttributeError:
         raise FolderError(f"{file}: not valid YAML in UTF-8") from None
     if problems:
         raise FolderError(*problems)

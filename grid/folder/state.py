@@ -68,7 +68,7 @@ def load(root: Path) -> dict[ObjectKey, StoredObject]:
         for path in sorted((root / OBJECTS / plural).rglob("*.json")):
             try:
                 file = msgspec.json.decode(path.read_bytes(), type=_ObjectFile)
-            except (msgspec.DecodeError, UnicodeError, RecursionError):
+            except msgspec.DecodeError, UnicodeError, RecursionError:
                 raise StateError(
                     f"{path}: damaged, or written by a newer release; restore it, or delete it to let the "
                     "operator rebuild it from the other sites"

@@ -63,7 +63,7 @@ class KubeClient:
         try:
             async with asyncio.timeout(DEADLINE_S):
                 api = await self._reload()
-        except (KubeError, TimeoutError):
+        except KubeError, TimeoutError:
             return
         # The kubeconfig's current context may have been switched to another cluster since the start. The
         # client must stay with its own API server, so credentials for another one are discarded.
@@ -247,7 +247,7 @@ async def _load(context: str, kubeconfig: str) -> Any:
         ) from None
     except (config.ConfigException, OSError) as error:
         raise KubeError(0, str(error)) from None
-    except (yaml.YAMLError, TypeError, KeyError, ValueError, AttributeError):
+    except yaml.YAMLError, TypeError, KeyError, ValueError, AttributeError:
         # The file is malformed. Omit the library's message, which may quote secrets.
         raise KubeError(0, f"{kubeconfig or '$KUBECONFIG'} is not a valid kubeconfig") from None
 
@@ -258,7 +258,7 @@ async def _api_error(response: aiohttp.ClientResponse) -> KubeError:
     try:
         body = _document(await response.read())
         reason, message = str(body.get("reason") or reason), str(body.get("message") or "")
-    except (aiohttp.ClientError, TimeoutError, msgspec.MsgspecError):
+    except aiohttp.ClientError, TimeoutError, msgspec.MsgspecError:
         pass
     finally:
         response.release()
@@ -287,7 +287,7 @@ def _parse_event(line: bytes) -> WatchEvent:
     try:
         event = _document(line)
         verb, document = str(event["type"]), event["object"]
-    except (msgspec.MsgspecError, KeyError):
+    except msgspec.MsgspecError, KeyError:
         raise KubeError(0, "malformed watch event") from None
     if not isinstance(document, dict):
         raise KubeError(0, "malformed watch event")

@@ -177,5 +177,5 @@ def _is_newer(one: Document, other: Document) -> bool:
         return True
     try:
         return int(mine["resourceVersion"]) > int(theirs["resourceVersion"])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return bool(mine.get("resourceVersion") != theirs.get("resourceVersion"))

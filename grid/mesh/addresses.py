@@ -97,6 +97,6 @@ class AddressResolver:
         try:
             async with asyncio.timeout(LOOKUP_S):
                 answers = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_DGRAM)
-        except (OSError, UnicodeError, TimeoutError):
+        except OSError, UnicodeError, TimeoutError:
             return ()
         return tuple(dict.fromkeys((str(answer[4][0]), port) for answer in answers))[:MAX_DNS_RECORDS]

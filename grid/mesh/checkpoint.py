@@ -48,7 +48,7 @@ def decode_checkpoint(text: str) -> NodeCheckpoint:
     """Decode a node checkpoint, or return an empty one if *text* is invalid."""
     try:
         read = msgspec.json.decode(text, type=_StoredCheckpoint)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return EMPTY_CHECKPOINT
     if read.version != VERSION:
         return EMPTY_CHECKPOINT

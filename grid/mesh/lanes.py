@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Annotated, Final, TypeVar, assert_never
+from typing import Annotated, Final, assert_never
 
 import msgspec
 
@@ -28,8 +28,6 @@ from grid.mesh.addresses import split
 from grid.mesh.model import SiteMetadata
 from grid.seal.trust import CertificateRejection, parse_leaf
 from grid.swim.messages import FactReceived, Lane
-
-_T = TypeVar("_T")
 
 VERSION: Final = 1
 MAX_NAME: Final = 256
@@ -119,7 +117,7 @@ def read_state(payload: bytes, origin: str) -> Share[bytes] | LaneRejection:
         if _versioned.decode(payload).version != VERSION:
             return LaneRejection.VERSION
         decoded = _state.decode(payload)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return LaneRejection.MALFORMED
     return Share(
         {p.name: Lww(p.record, p.revision, p.writer) for p in decoded.providers},
@@ -145,7 +143,7 @@ def read_metadata(payload: bytes) -> SiteMetadata | LaneRejection:
         if _versioned.decode(payload).version != VERSION:
             return LaneRejection.VERSION
         decoded = _metadata.decode(payload)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return LaneRejection.MALFORMED
     return SiteMetadata(
         decoded.role, decoded.region, decoded.zone, decoded.sovereignty_zone, decoded.server_name
@@ -229,7 +227,7 @@ class LaneStore:
             return False
         return self._store(self.certs, fact.origin, fact.payload)
 
-    def _store(self, values: dict[str, _T], origin: str, value: _T | LaneRejection) -> bool:
+    def _store[T](self, values: dict[str, T], origin: str, value: T | LaneRejection) -> bool:
         if isinstance(value, LaneRejection):
             self.refused[value] += 1
             return False

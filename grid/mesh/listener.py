@@ -56,7 +56,7 @@ async def _accept(listener: socket.socket) -> socket.socket:
             loop.remove_reader(listener.fileno())
         try:
             connection, _ = listener.accept()
-        except (BlockingIOError, ConnectionError):  # the client has left
+        except BlockingIOError, ConnectionError:  # the client has left
             continue
         # With an error such as too many open files, the listener stays readable. Without a pause, this loop
         # would spin.

@@ -71,6 +71,6 @@ def _dns_name(pem: bytes) -> str:
     try:
         extensions = x509.load_pem_x509_certificates(pem)[0].extensions
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, x509.ExtensionNotFound):
+    except ValueError, x509.ExtensionNotFound:
         return ""
     return next((str(name) for name in names.get_values_for_type(x509.DNSName) if "." in str(name)), "")

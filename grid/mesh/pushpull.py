@@ -94,7 +94,7 @@ class PushPullServer:
                     await _write(writer, answer)
                 writer.close()
                 await writer.wait_closed()
-        except (OSError, TimeoutError, EOFError, FrameTooLarge):
+        except OSError, TimeoutError, EOFError, FrameTooLarge:
             self._counts["exchange_broken"] += 1
         finally:
             writer.transport.abort()

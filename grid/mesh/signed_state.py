@@ -62,7 +62,7 @@ def verify_state(
     try:
         fields = _fields.decode(state.payload)
         gateway, metadata, signature = _signature.decode(fields.pop(_SIGNATURE_FIELD))
-    except (msgspec.DecodeError, IndexError, RecursionError):
+    except msgspec.DecodeError, IndexError, RecursionError:
         return {}
     message = msgpack.encode((_CONTEXT, grid_id, state.origin, state.revision, fields, gateway, metadata))
     if not any(verify_signature(certificate, signature, message) for certificate in certificates):

@@ -112,7 +112,7 @@ def read_spend(state: bytes) -> SpendGossip | None:
     try:
         fields = _fields.decode(state)
         all_time = {ALL_TIME: _all_time.decode(fields[_ALL_TIME_FIELD])}
-    except (msgspec.DecodeError, UnicodeDecodeError, IndexError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, IndexError, RecursionError:
         return None
     for raw in fields[_ALL_TIME_FIELD + 1 :]:
         with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):

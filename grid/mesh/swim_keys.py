@@ -39,7 +39,7 @@ def read_keys(secret: Mapping[str, Any], ref: SecretRef) -> tuple[bytes, ...] | 
         return KeyProblem("SwimKeyMalformed", f"{where} has no data.{name}")
     try:
         keys = [base64.b64decode(data[each], validate=True) for each in (name, PREVIOUS) if each in data]
-    except (binascii.Error, ValueError, TypeError):
+    except binascii.Error, ValueError, TypeError:
         return KeyProblem("SwimKeyMalformed", f"{where} contains invalid base64")
     return tuple(dict.fromkeys(keys))
 

@@ -290,7 +290,7 @@ class MeshTransport(asyncio.DatagramProtocol):
         request = hosted.keyring.seal_frame(hosted.node.offer(self._loop.time(), whole=not hosted.was_called))
         try:
             frame = await push_pull(destinations[0], request, *destinations[1:])
-        except (OSError, TimeoutError, EOFError, FrameTooLarge):
+        except OSError, TimeoutError, EOFError, FrameTooLarge:
             self.counts["exchange_broken"] += 1
             hosted.tcp.record(address, self._loop.time(), succeeded=False)
             return

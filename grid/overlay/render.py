@@ -278,7 +278,7 @@ def _unavailable_routes(
 
 def _are_identical(before: Sequence[CachedRanking], rankings: Sequence[CachedRanking]) -> bool:
     """Compare two sequences of rankings by object identity."""
-    return len(before) == len(rankings) and all(map(is_, before, rankings))
+    return len(before) == len(rankings) and all(map(is_, before, rankings, strict=False))
 
 
 def next_revision(previous: Overlay | None, digest: str) -> int:

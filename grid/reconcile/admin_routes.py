@@ -38,7 +38,7 @@ def partition_route(mesh: MeshManager) -> admin.AdminRoute:
     def sever(body: bytes) -> admin.AdminResponse:
         try:
             mesh.sever(frozenset(str(address) for address in json.loads(body)))
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return admin.text("expected a JSON list of addresses", 400)
         return admin.text("severed")
 
@@ -51,7 +51,7 @@ def _handle_explain(loop: ReconcileLoop, elector: LeaderElector, body: bytes) ->
     try:
         query = json.loads(body)
         lines = list(loop.explain(str(query["network"]), str(query["gateway"]), str(query.get("model", ""))))
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         return admin.text("expected a JSON object with network, gateway and optionally model", 400)
     known = ", ".join(loop.gateways()) or "none yet"
     return admin.text(

@@ -47,7 +47,7 @@ def has_name(certificate: x509.Certificate, dns_name: str) -> bool:
     """
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+    except ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType:
         return False
     return dns_name in (name.lower() for name in names.get_values_for_type(x509.DNSName))
 

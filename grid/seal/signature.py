@@ -34,7 +34,7 @@ def load_signing_key(certificate: bytes, key: bytes) -> SigningKey | None:
     try:
         private = load_pem_private_key(key, None)
         matches = private.public_key() == x509.load_pem_x509_certificate(certificate).public_key()
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return None
     return SigningKey(certificate, private) if matches and isinstance(private, _PrivateKey) else None
 
@@ -45,7 +45,7 @@ def verify_signature(certificate: bytes, signature: bytes, message: bytes) -> bo
         if (key := _public_key(certificate)) is None:
             return False
         key.verify(signature, message, *_algorithm(key))
-    except (ValueError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 

@@ -138,7 +138,7 @@ def decode(text: bytes, limit: int = MAX_TEXT) -> Message | DecodeFailure:
         return DecodeFailure.VERSION
     try:
         return _message(text)
-    except (_DecodeError, IndexError, struct.error, UnicodeDecodeError):
+    except _DecodeError, IndexError, struct.error, UnicodeDecodeError:
         return DecodeFailure.MALFORMED
 
 

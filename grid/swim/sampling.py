@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Protocol
 
 
 class RandomSource(Protocol):
@@ -20,7 +18,7 @@ class RandomSource(Protocol):
         ...
 
 
-def sample(rng: RandomSource, items: Sequence[T], count: int) -> list[T]:
+def sample[T](rng: RandomSource, items: Sequence[T], count: int) -> list[T]:
     """Return up to *count* distinct items in random order."""
     if count * 3 >= len(items):
         return shuffled(rng, items)[:count]
@@ -30,7 +28,7 @@ def sample(rng: RandomSource, items: Sequence[T], count: int) -> list[T]:
     return [items[index] for index in indexes]
 
 
-def shuffled(rng: RandomSource, items: Sequence[T]) -> list[T]:
+def shuffled[T](rng: RandomSource, items: Sequence[T]) -> list[T]:
     """Return a shuffled copy (Fisher-Yates)."""
     deck = list(items)
     for last in range(len(deck) - 1, 0, -1):

@@ -11,7 +11,6 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
@@ -178,9 +177,6 @@ class Histogram:
             yield bound, total
 
 
-M = TypeVar("M", Counter, Gauge, Histogram)
-
-
 class Metrics:
     """A process's metric registry. `scrape` returns Prometheus text in declaration order."""
 
@@ -207,7 +203,7 @@ class Metrics:
     def scrape(self) -> bytes:
         return generate_latest(self._registry)
 
-    def _keep(self, metric: M) -> M:
+    def _keep[M: (Counter, Gauge, Histogram)](self, metric: M) -> M:
         if metric.name in self._all:
             raise ValueError(f"metric {metric.name} is declared twice")
         self._all[metric.name] = metric

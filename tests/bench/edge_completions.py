@@ -63,7 +63,7 @@ class ModelServer:
                 try:
                     _receive(sock, _is_request)
                     asking.append(sock)
-                except (ConnectionError, ssl.SSLError):  # the proxy closed an idle connection
+                except ConnectionError, ssl.SSLError:  # the proxy closed an idle connection
                     self.connections.remove(sock)
                     sock.close()
         return asking

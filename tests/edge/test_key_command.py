@@ -40,7 +40,7 @@ def test_keys_are_printed_once_stored_hashed_and_revoked_by_tenant(run, tmp_path
     tenants = ("alice", "bob", "alice")
     codes, keys, told = zip(*(run("key", "create", tenant) for tenant in tenants), strict=True)
     assert (codes, len(set(keys))) == ((0, 0, 0), 3)
-    assert stored() == list(map(entry, tenants, keys))
+    assert stored() == list(map(entry, tenants, keys, strict=False))
     assert "sk-" not in "".join(told)
     assert stat.S_IMODE(Path("keys.json").stat().st_mode) == 0o600
     assert run("key", "revoke", "alice") == (0, "", f"Removed 2 keys from {tmp_path}/keys.json.\n")

@@ -236,7 +236,7 @@ def ollama() -> Path:
 
 def mcp_sdk() -> Path:
     """Return a prefix with `bin/node`, and MCP_SDK in `node_modules`. Raises CannotFetch."""
-    prefix = _from_conda(_caches() / "mcp" / "-".join(MCP_SDK), "nodejs=22")
+    prefix = _from_conda(_caches() / "mcp" / "-".join(MCP_SDK), "nodejs=26")
     if not (prefix / "package-lock.json").exists():  # npm writes it last
         packages = [f"@modelcontextprotocol/{name}" for name in MCP_SDK]
         flags = ["--ignore-scripts", "--no-audit", "--no-fund", f"--prefix={prefix}"]

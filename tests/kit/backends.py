@@ -101,7 +101,7 @@ class Backend:
                 request = await _read_request(wire)
                 self.received.append(request)
                 await self.answer(request, wire)
-        except (asyncio.IncompleteReadError, OSError):  # a closed socket can raise a plain OSError
+        except asyncio.IncompleteReadError, OSError:  # a closed socket can raise a plain OSError
             pass
         finally:
             self.open -= 1

@@ -71,7 +71,7 @@ class EngineHome:
         """Whether the process that uses it is dead."""
         try:
             pid, ticks = (self.path / "user").read_text(encoding="ascii").split()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False  # still being created
         return _start_ticks(pid) != ticks
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import sys
 import zipfile
 from collections.abc import Iterator
 from importlib import metadata
@@ -29,8 +28,7 @@ def make(folder: Path) -> None:
 
 
 def needed(name: str) -> set[str]:
-    """The distribution and all it requires, by canonical name. The system's Python may be an older patch release."""
-    oldest = {"python_full_version": f"{sys.version_info.major}.{sys.version_info.minor}.0"}
+    """The distribution and all it requires, by canonical name."""
     found: set[tuple[str, str]] = set()
     waiting = [(name, "")]
     while waiting:
@@ -39,7 +37,7 @@ def needed(name: str) -> set[str]:
         found.add(item)
         for requirement in map(Requirement, metadata.requires(item[0]) or ()):
             marker, extra = requirement.marker, {"extra": item[1]}
-            if marker is None or marker.evaluate(extra) or marker.evaluate(extra | oldest):
+            if marker is None or marker.evaluate(extra):
                 waiting += [(requirement.name, each) for each in ("", *requirement.extras)]
     return {_canonical(name) for name, _ in found}
 

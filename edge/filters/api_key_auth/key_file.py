@@ -40,7 +40,7 @@ def parse_keys(content: bytes, file: str) -> list[ApiKey]:
         raise FilterConfigError(
             f"{file} is not JSON: see line {error.lineno}, column {error.colno}", "file"
         ) from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise FilterConfigError(f"{file} is not JSON", "file") from None
 
 

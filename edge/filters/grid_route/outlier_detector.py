@@ -35,7 +35,7 @@ from grid.contract.inference import FROZEN_AFTER_S
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.status import Outcome
 
-_SUCCESS: Final = Result.SUCCESS  # on Python 3.11 an Enum member lookup costs as much as a call
+_SUCCESS: Final = Result.SUCCESS  # saves the lookup of an Enum member for each request
 _CHAT: Final = b"/chat/completions"
 _NO_SUCH_API: Final = ("status 404", "status 405", "status 501")
 # `/status` shows these as the state of the overlay or of a server, and so also shows when they end.

@@ -107,7 +107,7 @@ def _edit(text: bytes, change: Callable[[Members], None]) -> bytes:
         members = read_members(text)
         change(members)
         return msgspec.json.encode(members)
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         return text
 
 

@@ -108,7 +108,7 @@ class StoredResponses:
                 self._resolve_body(exchange, named)
         except NotFound:
             return _not_found(exchange)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             why = f"The body must be a JSON object, with '{_PREVIOUS}' as a string in exactly this spelling."
             return refuse(exchange, 400, "invalid_body", why, param=_PREVIOUS)
         named.required = [self._follow(each) for each in named.required]
@@ -268,7 +268,7 @@ def _named_response(exchange: Exchange) -> str | None:
         return path["id"].decode()
     try:
         previous = read_value(read_members(exchange.request.body), _PREVIOUS)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return previous if isinstance(previous, str) and previous else None
 

@@ -241,6 +241,6 @@ def _tls_context(ca_path: str | None, context: FilterContext) -> ssl.SSLContext:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         tls.load_verify_locations(cadata=context.files.read(ca_path, "ca_path").decode("ascii", "ignore"))
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise FilterConfigError(f"{ca_path} holds no PEM certificate", "ca_path") from None
     return tls

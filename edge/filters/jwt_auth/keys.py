@@ -35,7 +35,7 @@ def read_key_set(text: bytes) -> tuple[Jwk, ...]:
         keys = json.loads(text)["keys"]
     except json.JSONDecodeError as error:
         raise ValueError(f"expected a JWK Set, but line {error.lineno} is not valid JSON") from None
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         keys = None
     if not isinstance(keys, list) or len(keys) > _MAX_KEYS:
         raise ValueError(f'expected a JWK Set, {{"keys": [...]}} in JSON, of at most {_MAX_KEYS} keys')

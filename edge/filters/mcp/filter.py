@@ -50,7 +50,7 @@ class Mcp:
             return refuse(exchange, 405, "method_not_allowed", fields=((b"allow", b"POST"),))
         try:
             exchange.mcp = _read_message(request, self._path)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return refuse(exchange, 400, "invalid_body", _INVALID) if self._rejects else None
         request.set_target(self._path + request.target[len(request.path) :])
         return None

@@ -157,7 +157,7 @@ def _audio_seconds(recording: memoryview) -> float:
     try:
         with wave.open(io.BytesIO(recording[:_WAV_HEAD_BYTES])) as wav:
             bytes_per_s = wav.getframerate() * wav.getnchannels() * wav.getsampwidth()
-    except (wave.Error, EOFError, RuntimeError):
+    except wave.Error, EOFError, RuntimeError:
         bytes_per_s = 0
     return len(recording) / (bytes_per_s or _USUAL_AUDIO_BYTES_PER_S)
 

@@ -96,6 +96,6 @@ def _members(line: bytes) -> dict[str, Any]:
     """Return the JSON object of a `data:` line, or an empty one if the line has none."""
     try:
         value = msgspec.json.decode(line[5:])
-    except (ValueError, msgspec.MsgspecError, RecursionError):
+    except ValueError, msgspec.MsgspecError, RecursionError:
         return {}
     return value if isinstance(value, dict) else {}

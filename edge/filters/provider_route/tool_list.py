@@ -37,6 +37,6 @@ class ToolListFilter:
             if tools is not None:
                 response["result"]["tools"] = [tool for tool in tools if tool["name"] in self._names]
             text = json.dumps(response).encode()
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
         return b"data: %b\n\n" % text if self._is_stream else text

@@ -82,7 +82,7 @@ class UpstreamRewrite:
         if params is not None and request.body and not is_multipart(request.fields.get(b"content-type", b"")):
             try:
                 request.body = with_params(request, params)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 return refuse(exchange, 400, "invalid_body", "The body is not a valid JSON object.")
         if not self._allows_background and asks_for_background(request):
             why = "This gateway cannot retrieve a background response. Remove 'background'."

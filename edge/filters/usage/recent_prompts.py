@@ -38,7 +38,7 @@ def prompt_blocks(request: Mapping[str, object], body_bytes: int) -> Blocks:
         return ()
     try:
         text = memoryview(msgspec.json.encode([request.get(name) for name in _PROMPT_MEMBERS]))
-    except (UnicodeError, RecursionError):
+    except UnicodeError, RecursionError:
         return ()
     starts = range(0, len(text), _BLOCK_BYTES)
     return tuple(zlib.crc32(text[start : start + _BLOCK_BYTES]) for start in starts)

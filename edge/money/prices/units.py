@@ -132,7 +132,7 @@ def _answers(texts: Iterable[bytes]) -> Iterator[_Answer]:
     for text in texts:
         try:
             answer = _DECODE(text)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             continue
         inner = answer.response or answer.message
         yield inner if answer.usage is None and isinstance(inner, _Answer) else answer

@@ -10,7 +10,6 @@ from typing import Final
 
 _MAX_USAGE: Final = 64 * 1024
 _KEY_BYTES: Final = 128  # a key with the whitespace around it
-# The groups are atomic because, before Python 3.11.5, `(?:...)*+` keeps part of a failed repetition.
 _STRING_TEXT: Final = rb'(?>[^"\\]++|\\.)*+'
 _TO_QUOTE: Final = re.compile(_STRING_TEXT, re.DOTALL)
 _TO_BRACKET: Final = re.compile(rb'(?>[^"{}\[\]]++|"%b")*+' % _STRING_TEXT, re.DOTALL)

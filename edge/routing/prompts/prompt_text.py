@@ -50,7 +50,7 @@ def prompt_parts(body: bytes | bytearray) -> list[bytes]:
     """
     try:
         return _parts(_read_body(body))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
 
 

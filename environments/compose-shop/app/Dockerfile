@@ -1,4 +1,4 @@
-FROM python:3.12-slim
+FROM python:3.15-slim
 RUN python3 -m pip install --no-cache-dir "psycopg[binary]" redis
 COPY shop.py /app/shop.py
 STOPSIGNAL SIGINT

@@ -55,7 +55,7 @@ def read_socket_table() -> SocketTable | None:
 
     try:
         sockets = psutil.net_connections("inet")
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return None
     is_open = set()
     is_closed = set()

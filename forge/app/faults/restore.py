@@ -169,7 +169,7 @@ def _restore(
     try:
         checked = RunListener(listener.note, check, report)
         return up(lab, checked, cancel, replace(request, only=keys, trust_builds=True), _COMMAND)
-    except (LockHeld, Interrupted):
+    except LockHeld, Interrupted:
         raise
     except ForgeError as error:
         if has_begun or error.code == FOLDER_IN_USE:

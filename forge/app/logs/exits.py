@@ -70,5 +70,5 @@ class ExitWatch:
             if not any(key.kind == "service" for key in self._lab.state().resources):
                 return None
             return observe_services(self._lab, self._open_host, is_quick=True)
-        except (ForgeError, OSError):
+        except ForgeError, OSError:
             return None

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from forge.app.adapters import Adapters
 from forge.app.lab import LocatedLab, open_host
@@ -39,8 +39,6 @@ from forge.plan.values import Desired, Key, RecordPhase
 from forge.render.problems import error_text
 from forge.state.lock import current_holder
 from forge.state.model import State
-
-T = TypeVar("T")
 
 _HEALTH_EVERY_S = 2.0
 _HEALTH_AT_LEAST_EVERY_S = 10.0
@@ -353,7 +351,7 @@ class Monitor:
             yield Notice(ItemHealth.UNKNOWN, "Drift cannot be checked", self.mask(drift_error))
 
 
-def _result(reading: PolledValue[T]) -> Result[T]:
+def _result[T](reading: PolledValue[T]) -> Result[T]:
     return Result(error="it has not answered for 10 s or more") if reading.is_overdue else reading.result
 
 

@@ -10,11 +10,8 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from forge.errors import ForgeError
-
-T = TypeVar("T")
 
 _PAUSE_PER_SECOND_READ = 30
 _REST_PER_SECOND_READ = 3
@@ -27,7 +24,7 @@ _OVERDUE_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
-class Result(Generic[T]):
+class Result[T]:
     """The outcome of the latest background read.
 
     Attributes:
@@ -40,7 +37,7 @@ class Result(Generic[T]):
     stamp: object = None
 
 
-class PolledValue(Generic[T]):
+class PolledValue[T]:
     """Holds the latest result of a background read. Only `result` and `wait` are thread-safe."""
 
     def __init__(self, longest_pause_s: float) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from forge import catalog
 from forge.app.journal import Journal
@@ -24,8 +24,6 @@ from forge.plan.shutdown import Dependencies, report_forced_end
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Verb
 from forge.retry import Deadline, retry
 from forge.spec.redaction.origins import KnownValues
-
-T = TypeVar("T")
 
 _RETRIES = 2
 _MAY_END = (Verb.REMOVE, Verb.REPLACE, Verb.UPDATE)
@@ -315,7 +313,7 @@ class Executor:
         )
 
 
-def retry_transient(call: Callable[[], T], context: ApplyContext) -> T:
+def retry_transient[T](call: Callable[[], T], context: ApplyContext) -> T:
     return retry(
         call,
         retries=_RETRIES,

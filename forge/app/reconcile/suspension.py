@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab, now, require_running
@@ -24,7 +23,6 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import PAUSED, Condition, Key, Phase
 from forge.state.model import Suspension
 
-T = TypeVar("T")
 Note = Callable[[str], None]
 
 
@@ -164,7 +162,7 @@ def await_serving(
     _on_each([key for key in thawed.running if key in desired and desired[key].gated], await_healthy)
 
 
-def _on_each(keys: Iterable[Key], action: Callable[[Key], T]) -> dict[Key, T]:
+def _on_each[T](keys: Iterable[Key], action: Callable[[Key], T]) -> dict[Key, T]:
     """Call *action* on all keys in parallel, and return the results by key. Raises the first error.
 
     Services must be frozen and thawed at the same moment, so that none sees another one hang.

@@ -2,8 +2,8 @@
 
 A service without an image reads its code from the user's folder when it starts, and `up` does not know which
 files those are. Restarting it on a guess could reset its data. So Forge only finds the edits. Tests stop on
-them, and so does a sweep or a drill that would not restart the process anyway. A service that lists its sources
-under `restartOnChange` needs no guess, and `up` restarts it.
+them, and so does a sweep or a drill that would not restart the process anyway. A service that lists its
+sources under `restartOnChange` needs no guess, and `up` restarts it.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ def mounted_migrations(job: Service, root: Path) -> list[Path]:
 
 
 def edited_migrations(lab: LocatedLab, job: Service, run: Observed) -> list[str]:
-    """Return the migrations that were added, changed or deleted since a job ran, relative to the lab's folder.
+    """Return the migrations added, changed or deleted since a job ran, relative to the lab's folder.
 
     Changes count from the job's end, because it may write migrations itself. Without a record of their
     content, the time alone decides.

@@ -75,7 +75,7 @@ class ApiServer:
             response = await self._dispatch(request)
         except status.ApiError as error:
             response = messages.error_response(error, request.headers.get("Accept", ""))
-        except (ConnectionResetError, asyncio.CancelledError):
+        except ConnectionResetError, asyncio.CancelledError:
             raise
         except Exception:
             log.exception("request failed")

@@ -252,7 +252,7 @@ class SupervisorClient:
             pid = wire.listener_pid(self._files)
             why = f"process {pid or '?'} did not respond within {wait_s + _RESPONSE_S:g} s"
             raise _unreachable(why) from error
-        except (ConnectionError, FileNotFoundError):
+        except ConnectionError, FileNotFoundError:
             return None
         except OSError as error:
             raise _unreachable(str(error)) from error

@@ -104,7 +104,7 @@ class SupervisorDaemon:
                     self._idle_s = 0.0
                     writer.write(json.dumps(await self._respond(line, reader)).encode() + b"\n")
                     await writer.drain()
-        except (OSError, ValueError):  # the client disconnected, or its line is too long
+        except OSError, ValueError:  # the client disconnected, or its line is too long
             pass
         finally:
             writer.close()

@@ -78,7 +78,7 @@ def find_server(program: str, env: Mapping[str, str]) -> ForkServer | None:
             or not python.samefile(sys.executable)
         ):
             return None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return ForkServer(str(python), [program, *words], common) if (words := _declared(program)) else None
 
@@ -111,7 +111,7 @@ class Fork:
         try:
             self._connect(lab)
             self._loop.add_reader(self._peer.fileno(), self._settle)
-        except (OSError, ValueError):  # ValueError: a NUL byte in the environment
+        except OSError, ValueError:  # ValueError: a NUL byte in the environment
             self.close()
 
     def _connect(self, lab: str) -> None:

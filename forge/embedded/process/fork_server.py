@@ -242,7 +242,7 @@ def main() -> None:
     given = _serve(listener, imports)
     try:
         _become(program, imports, server, given)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         os._exit(1)
     runpy.run_path(program, run_name="__main__")
 

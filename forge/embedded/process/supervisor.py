@@ -109,7 +109,7 @@ class Supervisor:
             (self._folder / status.id).mkdir(mode=0o700)
             record.write(self._folder, record.ProcessRecord(status, spec.root, self._scope, procfs.boot_id()))
             return self._begin(spec, status)
-        except (OperationFailed, OSError):
+        except OperationFailed, OSError:
             self._clear(status.id, spec.root)
             raise
 

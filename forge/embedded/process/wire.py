@@ -81,7 +81,7 @@ def connect(files: SupervisorPaths, timeout_s: float) -> socket.socket | None:
     try:
         with _short_path(files.socket) as path:
             peer.connect(path)
-    except (FileNotFoundError, ConnectionRefusedError, NotADirectoryError):
+    except FileNotFoundError, ConnectionRefusedError, NotADirectoryError:
         peer.close()
         return None
     except OSError:

@@ -57,7 +57,7 @@ def connect(state_dir: Path, engine: Engine, attachment: Attachment) -> bool:
         )
     # The node containers run before the cluster is usable: kind may still be creating it, or its API server
     # may be starting. Such a cluster counts as not running.
-    except (kubeconfig.InvalidKubeconfig, ValueError, EngineError, ForgeError):
+    except kubeconfig.InvalidKubeconfig, ValueError, EngineError, ForgeError:
         return False
     atomic.write(nodes_file, identity)
     return True

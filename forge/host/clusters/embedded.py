@@ -382,7 +382,7 @@ def _answers_after_silence(target: ClusterTarget, progress: Progress, cancel: Ca
 
     try:
         return not readiness.await_cluster(target.key.name, silence, readiness.SILENCE_S, progress, cancel)
-    except (ApiUnreachable, WrongCluster, kubeconfig.InvalidKubeconfig):
+    except ApiUnreachable, WrongCluster, kubeconfig.InvalidKubeconfig:
         return False
 
 

@@ -46,7 +46,7 @@ def thaw(state_dir: Path, name: str, since: float) -> bool:
     file = ClusterDirectory(state_dir, name).path / _PAUSED_BEFORE
     try:
         paused = set(json.loads(file.read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         paused = set()
     for pod in partition.pod_processes(data_folder(state_dir, name)):
         if pod.name not in paused:

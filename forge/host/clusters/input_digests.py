@@ -34,7 +34,7 @@ class InputDigests:
             # lookup fails and they are discarded; otherwise every workload's inputs would look changed.
             stored = json.loads((self._folder.path / _DIGEST_FILE).read_bytes())[self.digest("")]
             self._digests = {uid: dict(inputs) for uid, inputs in dict(stored).items()}
-        except (OSError, ValueError, TypeError, KeyError):
+        except OSError, ValueError, TypeError, KeyError:
             self._key, self._digests = os.urandom(32), {}
 
     def digest(self, content: str) -> str:

@@ -70,7 +70,7 @@ class StoredJobHistory:
             for entry in json.loads((self._folder.path / _FILE).read_bytes()):
                 job = _summary(entry["job"])
                 found[ObjectRef.of(job)] = SeenJob(job, float(entry["seenAt"]))
-        except (OSError, ValueError, TypeError, KeyError, RecursionError):
+        except OSError, ValueError, TypeError, KeyError, RecursionError:
             return {}
         return found
 

@@ -52,7 +52,7 @@ def write(api: ClusterApi, owner: Owner, fingerprint: str) -> str:
             return _write_once(api, owner, fingerprint)
         # The marker is the last step of a creation. Giving up on a transient API error would discard a
         # cluster that is otherwise complete.
-        except (ApiUnreachable, OperationFailed):
+        except ApiUnreachable, OperationFailed:
             time.sleep(0.2 * attempt)
     return _write_once(api, owner, fingerprint)
 

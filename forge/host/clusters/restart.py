@@ -29,7 +29,7 @@ def release_stale_leases(api: ClusterApi, started: Mapping[str, float]) -> bool:
         for lease in recovery.stale_leases(started, leases, pods):
             path = "{}/namespaces/{namespace}/leases/{name}".format(LEASES, **lease["metadata"])
             api.put(path, {**lease, "spec": {**lease["spec"], "holderIdentity": ""}})
-    except (ApiUnreachable, WrongCluster):
+    except ApiUnreachable, WrongCluster:
         return False
     return True
 

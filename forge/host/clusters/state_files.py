@@ -75,7 +75,7 @@ class ClusterDirectory:
         try:
             raw = json.loads((self.path / "about.json").read_text(encoding="utf-8"))
             return ClusterMetadata(**{**raw, "driver": Driver(raw["driver"])})
-        except (OSError, ValueError, TypeError, KeyError):
+        except OSError, ValueError, TypeError, KeyError:
             return None
 
     def write(self, metadata: ClusterMetadata) -> None:

@@ -485,7 +485,7 @@ class EmbeddedHost:
         """Return the references of the images that Forge has recorded as replaced by a local program."""
         try:
             return set(json.loads((self._supervisor_dir / "images").read_text(encoding="utf-8")))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return set()
 
     def service_command(

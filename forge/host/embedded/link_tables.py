@@ -248,5 +248,5 @@ def _service_paths(wanted: Topology) -> dict[str, dict[str, dict[str, float]]]:
 def _read(path: Path) -> dict[str, Any]:
     try:
         return dict(json.loads(path.read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return {}

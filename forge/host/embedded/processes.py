@@ -110,7 +110,7 @@ def stop_signal(service: ServiceResource) -> int:
     name, _, offset = text.upper().removeprefix("SIG").partition("+")
     try:
         number = int(name) if name.isdecimal() else signal.Signals[f"SIG{name}"] + int(offset or 0)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         number = 0
     if number not in signal.valid_signals():
         what = f"the stopSignal {text!r} of service {service.name!r} is no signal of this machine"

@@ -143,7 +143,7 @@ def _file(folder: Path, name: str) -> Path:
 def _read(file: Path) -> SubnetClaim | None:
     try:
         return SubnetClaim(**json.loads(file.read_text(encoding="utf-8")))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None
 
 

@@ -15,13 +15,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from forge.host.engine.labels import RESTART_POLICY, SPEC_HASH, key_of, owner_of
 from forge.host.engine.models import ContainerExit, ContainerInfo, NetworkInfo
 from forge.plan.values import PAUSED, EndedRun, Key, Observed, Owner, Phase
-
-T = TypeVar("T", ContainerInfo, NetworkInfo)
 
 _DEFAULT_BRIDGE = "bridge"
 """Docker's default network. Docker creates it again at every start, and attaches containers to it by name."""
@@ -105,7 +102,9 @@ def is_marked_stopped(container: ContainerInfo) -> bool:
     return container.stopped_by_user or container.labels.get(RESTART_POLICY, policy) != policy
 
 
-def match_keys(kind: str, objects: Iterable[T], owner: Owner, names: Mapping[Key, str]) -> dict[Key, T]:
+def match_keys[T: (ContainerInfo, NetworkInfo)](
+    kind: str, objects: Iterable[T], owner: Owner, names: Mapping[Key, str]
+) -> dict[Key, T]:
     """Return the container or network that stands for each of a lab's resources of one *kind*, by key.
 
     The best match carries *owner*'s id and the resource's key in its labels. The next has the name that

@@ -52,6 +52,6 @@ def _client_variables(engine: Engine) -> dict[str, str]:
             if name and value and isinstance(value, str):
                 variables[name] = value
                 variables[name.upper()] = value
-    except (OSError, RuntimeError, ValueError, AttributeError):  # the client ignores such a file too
+    except OSError, RuntimeError, ValueError, AttributeError:  # the client ignores such a file too
         return {}
     return variables

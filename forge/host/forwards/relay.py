@@ -205,7 +205,7 @@ async def _accept(listener: socket.socket) -> socket.socket:
             loop.remove_reader(listener)
         try:
             connection, _ = listener.accept()
-        except (BlockingIOError, ConnectionError):  # the client has left
+        except BlockingIOError, ConnectionError:  # the client has left
             continue
         except OSError as error:  # such as too many open files
             log.warning("cannot accept a connection: %s", error)
@@ -239,5 +239,5 @@ async def _exchange(client: Stream, pod: Stream) -> None:
             while data := await pod.read():
                 await client.write(data)
             uploading.cancel()
-    except ExceptionGroup as failed:  # before Python 3.11.4, `except*` wraps what its clause raises
+    except ExceptionGroup as failed:
         raise failed.exceptions[0] from None

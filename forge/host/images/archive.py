@@ -55,7 +55,7 @@ class SavedImage:
                 omitted = frozenset(files.keys() & map(blob_path, digests))
                 if omitted and omitted not in self._parts:
                     self._parts[omitted] = self._write(saved, files, sorted(files.keys() - omitted))
-        except (tarfile.TarError, LookupError, ValueError, TypeError):
+        except tarfile.TarError, LookupError, ValueError, TypeError:
             return self.whole
         return self._parts.get(omitted, self.whole)
 
@@ -69,7 +69,7 @@ class SavedImage:
         try:
             with tarfile.open(fileobj=self.whole, mode="r:") as saved:
                 return _layers(saved, _oci_files(saved), "index.json")
-        except (tarfile.TarError, LookupError, ValueError, TypeError):
+        except tarfile.TarError, LookupError, ValueError, TypeError:
             return {}
 
     def _write(self, saved: tarfile.TarFile, files: _Files, paths: Iterable[str]) -> IO[bytes]:

@@ -21,7 +21,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import IO, TypeVar
+from typing import IO
 
 from forge.errors import ForgeError, Interrupted, OperationFailed
 from forge.host import command
@@ -44,8 +44,6 @@ from forge.plan.restarts.patch_layer import LayerEntry, NeedsBuild
 from forge.plan.values import Owner
 from forge.spec.images import qualify
 from forge.threads import SharedCalls
-
-T = TypeVar("T")
 
 
 def open_images(runtime: str, state_dir: Path, socket: str | None = None) -> Images:
@@ -305,7 +303,7 @@ class EngineImages:
                     self._records.add_layers(saved.layers())  # so that a live update need not save it
             return self._archives[reference, image_id]
 
-    def _on_each_alone(self, targets: Collection[Node], action: Callable[[Node], T]) -> dict[Node, T]:
+    def _on_each_alone[T](self, targets: Collection[Node], action: Callable[[Node], T]) -> dict[Node, T]:
         """Run *action* on all nodes in parallel, but only one such action at a time on each node.
 
         Concurrent imports of one image into a node fail with "already exists".
@@ -403,7 +401,7 @@ def _with_images(by_cluster: Mapping[str, Sequence[Node]], clusters: Sequence[Cl
     return found
 
 
-def _on_each(targets: Sequence[Node], action: Callable[[Node], T]) -> dict[Node, T]:
+def _on_each[T](targets: Sequence[Node], action: Callable[[Node], T]) -> dict[Node, T]:
     with ThreadPoolExecutor(max(1, len(targets))) as pool:
         return dict(zip(targets, pool.map(action, targets), strict=True))
 

@@ -71,7 +71,7 @@ class ImageRecords:
             stored = json.loads(label)
             node_ids = dict(stored["nodeIds"])
             layers = dict(stored["layers"])
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             return
         for name, entries in ((_LAYERS, layers), (_NODE_IDS, node_ids)):
             if entries.keys() - self._read(name).keys():
@@ -86,7 +86,7 @@ class ImageRecords:
                 for image_id, restart in stored["versions"]
             )
             return ImageHistory(stored["otherInputs"], dict(stored["files"]), versions) if versions else None
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             return None
 
     def set_history(self, reference: str, history: ImageHistory) -> None:

@@ -11,7 +11,7 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from forge import atomic
 from forge.host.keystore import disk
@@ -113,10 +113,9 @@ class SecretRecord:
 
 
 Record = AuthorityRecord | LeafRecord | SecretRecord
-R = TypeVar("R", bound=AuthorityRecord | LeafRecord | SecretRecord)
 
 
-class RecordIndex(Generic[R]):
+class RecordIndex[R: AuthorityRecord | LeafRecord | SecretRecord]:
     """A directory of JSON files, each of which describes one CA, certificate or secret of a single kind."""
 
     def __init__(self, folder: Path, parse: Callable[[Mapping[str, Any]], R]) -> None:
@@ -133,7 +132,7 @@ class RecordIndex(Generic[R]):
             if document.pop("version") != VERSION:
                 return None
             record: R = self._parse(document)
-        except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        except OSError, ValueError, KeyError, TypeError, AttributeError:
             return None
         return record
 

@@ -82,7 +82,7 @@ class ResourceDiscovery:
                 lambda client: client.resources.get_resources_for_api_version(prefix, group, version, None),
                 ignore=(404,),
             )
-        except (AttributeError, KeyError, TypeError, ValueError):
+        except AttributeError, KeyError, TypeError, ValueError:
             why = f"the discovery document of {api_version} is malformed"
             raise errors.unreachable(self._session.cluster, why) from None
         return [

@@ -80,11 +80,11 @@ def _run(plugin: Any, cluster: Mapping[str, Any]) -> ExecCredential:
         status = call_until(provider.run, lambda: time.monotonic() > deadline)
     except CallAbandoned:
         raise _failed(plugin, f"it did not finish within {TIMEOUT_S:g} s") from None
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         raise _not_installed(plugin) from None
     except (ConfigException, OSError) as error:
         raise _failed(plugin, str(error).removeprefix("exec: ")) from None
-    except (AttributeError, TypeError, ValueError, RecursionError):
+    except AttributeError, TypeError, ValueError, RecursionError:
         # On a terminal, the provider raises AttributeError for a plugin that exits with an error.
         raise _failed(plugin, "it printed no ExecCredential") from None
     return _parse(plugin, status if isinstance(status, dict) else {})
@@ -103,7 +103,7 @@ def _provider(plugin: Any, cluster: Mapping[str, Any], *, interactive: bool) -> 
         env = [{"name": row["name"], "value": str(row.get("value") or "")} for row in plugin.get("env") or ()]
         config = {**plugin, "env": env, "args": [str(argument) for argument in plugin.get("args") or ()]}
         return ExecProvider(ConfigNode("exec", config), None, ConfigNode("cluster", dict(cluster)))
-    except (ConfigException, KeyError, TypeError):
+    except ConfigException, KeyError, TypeError:
         raise InvalidKubeconfig("exec has malformed env or args") from None
 
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from kubernetes.client import ApiException
 from kubernetes.dynamic.client import DynamicClient
@@ -24,7 +24,6 @@ from forge.host.kube.retry import ApiFailure, RetryBudget
 from forge.plan.interfaces.progress import Cancel
 from forge.threads import CallAbandoned, call_until
 
-T = TypeVar("T")
 METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
 METADATA_LIST = METADATA.replace("Metadata;", "MetadataList;", 1)
 MAX_SINGLE_GETS = 3
@@ -95,7 +94,7 @@ class ApiSession:
     def close(self) -> None:
         self._client.client.close()
 
-    def call(
+    def call[T](
         self,
         action: str,
         operation: Callable[[DynamicClient], T],

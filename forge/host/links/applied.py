@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Generic, TypeVar
+from typing import Annotated
 
 from pydantic import Field, TypeAdapter, ValidationError
 
@@ -16,8 +16,6 @@ from forge import atomic
 from forge.errors import OperationFailed
 from forge.host.links import nft, tc
 from forge.plan.faults.records import HOST
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +48,7 @@ class AppliedRefusal:
     hits: int = 0
 
 
-class RulesFile(Generic[T]):
+class RulesFile[T]:
     """A JSON file with one entry for each name. A missing or damaged file has no entries."""
 
     def __init__(self, path: Path, entries: TypeAdapter[dict[str, T]]) -> None:
@@ -60,7 +58,7 @@ class RulesFile(Generic[T]):
     def read(self) -> dict[str, T]:
         try:
             return self._entries.validate_json(self._path.read_bytes())
-        except (OSError, ValidationError):
+        except OSError, ValidationError:
             return {}
 
     def write(self, entries: Mapping[str, T]) -> None:

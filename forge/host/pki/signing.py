@@ -95,7 +95,7 @@ def read_key(pem: bytes | None) -> Key | None:
         return None
     try:
         key = load_pem_private_key(pem, password=None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return None
     return key if isinstance(key, Key) else None
 
@@ -112,7 +112,7 @@ def read_certificate(pem: bytes | None) -> Certificate | None:
         return None
     try:
         return _certificate(x509.load_pem_x509_certificate(pem))
-    except (ValueError, TypeError, UnsupportedAlgorithm, IndexError):
+    except ValueError, TypeError, UnsupportedAlgorithm, IndexError:
         return None
 
 
@@ -127,7 +127,7 @@ def is_issued_as(certificate: Certificate, signer: Certificate, path_length: int
     try:
         own.verify_directly_issued_by(x509.load_pem_x509_certificate(signer.pem))
         return own.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length == path_length
-    except (ValueError, InvalidSignature, x509.ExtensionNotFound):
+    except ValueError, InvalidSignature, x509.ExtensionNotFound:
         return False
 
 

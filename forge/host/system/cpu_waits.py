@@ -18,7 +18,7 @@ def cpu_wait_s(pid: int, proc: Path = Path("/proc")) -> float:
     try:
         own_ns = int((proc / f"{pid}/schedstat").read_text().split()[1])
         children = (proc / f"{pid}/task/{pid}/children").read_text().split()
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return 0.0
     return own_ns / 1e9 + max((cpu_wait_s(int(child), proc) for child in children), default=0.0)
 

@@ -167,7 +167,7 @@ def _listeners() -> list[tuple[str, int, int | None]]:
     """
     try:
         sockets = psutil.net_connections("tcp")
-    except (psutil.Error, OSError):  # macOS lists sockets for root only
+    except psutil.Error, OSError:  # macOS lists sockets for root only
         return []
     return [(s.laddr.ip, s.laddr.port, s.pid) for s in sockets if s.laddr and s.status == psutil.CONN_LISTEN]
 

@@ -41,7 +41,7 @@ def sysctl(name: str) -> int | None:
     """Read a numeric Linux kernel parameter, such as `fs.inotify.max_user_instances`."""
     try:
         return int(Path("/proc/sys", *name.split(".")).read_text(encoding="ascii"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -38,7 +38,7 @@ def read_build_file(text: str, args: Mapping[str, str], target: str | None) -> B
     try:
         parsed = parse_dockerfile_ast(text)
         return _Stages(parsed.instructions, parsed.escape_token, args).inputs_of(target)
-    except (ValueError, LookupError):
+    except ValueError, LookupError:
         return BuildFile()
 
 

@@ -82,5 +82,5 @@ def _compile(pattern: str) -> GitIgnoreSpecPattern:
     try:
         with warnings.catch_warnings(action="ignore", category=FutureWarning):  # re warns about `[[`
             return GitIgnoreSpecPattern(f"/{pattern}")
-    except (ValueError, re.error):
+    except ValueError, re.error:
         return GitIgnoreSpecPattern("")  # matches nothing; the build reports the bad pattern

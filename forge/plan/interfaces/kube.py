@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from forge.errors import OperationFailed
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
 
-IntentCallback: TypeAlias = Callable[[tuple[ObjectRef, ...]], None]
+type IntentCallback = Callable[[tuple[ObjectRef, ...]], None]
 """A callback that records Kubernetes objects before they are created. If it raises, they are not sent."""
 
-ExistingCallback: TypeAlias = Callable[[Object, Object], Object | None]
+type ExistingCallback = Callable[[Object, Object], Object | None]
 """Called with a manifest and the live object's metadata, just before an existing object is applied.
 
 It may change the live object, and returns that object as it is afterwards.
@@ -181,7 +181,7 @@ class Kube(Protocol):
         ...
 
 
-KubeOpener: TypeAlias = Callable[[str], Kube]
+type KubeOpener = Callable[[str], Kube]
 """Returns a cluster's API client by cluster name, connecting on first use."""
 
 

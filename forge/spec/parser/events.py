@@ -51,7 +51,7 @@ def events(text: str) -> Iterator[Any]:
             yield parser.get_event()
     except yaml.MarkedYAMLError as error:
         raise _syntax(error, text) from None
-    except (yaml.YAMLError, ValueError):
+    except yaml.YAMLError, ValueError:
         raise fatal_error("FG0101", "cannot be read as YAML", Span(1, 1, 1, 2)) from None
     finally:
         parser.dispose()

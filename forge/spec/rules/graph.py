@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Iterable, Mapping
 from itertools import pairwise
-from typing import TypeVar
-
-N = TypeVar("N", bound=Hashable)
 
 
-def find_cycles(needs: Mapping[N, Collection[N]]) -> list[tuple[N, ...]]:
+def find_cycles[N: Hashable](needs: Mapping[N, Collection[N]]) -> list[tuple[N, ...]]:
     """Return disjoint cycles, as (a, b, c) for a -> b -> c -> a.
 
     Of overlapping cycles only one is returned. Nodes that are not keys have no dependencies. Each cycle
@@ -24,7 +21,9 @@ def find_cycles(needs: Mapping[N, Collection[N]]) -> list[tuple[N, ...]]:
     return found
 
 
-def without_cycles(needs: Mapping[N, Collection[N]], wanted: Iterable[tuple[N, N]]) -> list[tuple[N, N]]:
+def without_cycles[N: Hashable](
+    needs: Mapping[N, Collection[N]], wanted: Iterable[tuple[N, N]]
+) -> list[tuple[N, N]]:
     """Return the edges of *wanted* that can be added to the graph *needs* without making a cycle.
 
     Each edge is (node, the node that it needs). Edges that the graph already has are left out too.
@@ -42,7 +41,7 @@ def without_cycles(needs: Mapping[N, Collection[N]], wanted: Iterable[tuple[N, N
     return list(kept)
 
 
-def _drop_acyclic(needs: Mapping[N, Collection[N]]) -> dict[N, list[N]]:
+def _drop_acyclic[N: Hashable](needs: Mapping[N, Collection[N]]) -> dict[N, list[N]]:
     """Return the part of a dependency graph whose nodes are on a cycle or depend on one.
 
     It repeatedly removes the nodes without dependencies.
@@ -61,7 +60,7 @@ def _drop_acyclic(needs: Mapping[N, Collection[N]]) -> dict[N, list[N]]:
     return {node: [n for n in below if waiting.get(n)] for node, below in needs.items() if waiting[node]}
 
 
-def _walk(needs: Mapping[N, Collection[N]]) -> tuple[N, ...]:
+def _walk[N: Hashable](needs: Mapping[N, Collection[N]]) -> tuple[N, ...]:
     """Return a cycle of a dependency graph, found by following each node's first dependency.
 
     Every node must have a dependency.

@@ -391,6 +391,6 @@ def render_static(text: str, scope: Scope) -> str | None:
                 if value is Unknown.LATER:
                     return None
                 rendered += as_text(value)
-    except (TemplateSyntaxError, UndefinedPath, ValueError):
+    except TemplateSyntaxError, UndefinedPath, ValueError:
         return None
     return rendered

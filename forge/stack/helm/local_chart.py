@@ -184,7 +184,7 @@ def _matches(rule: str, path: str, *, is_folder: bool) -> bool:
     pattern = _from_go_glob(rule.removesuffix("/"))
     names = path.split("/") if "/" in pattern else [posixpath.basename(path)]
     globs = pattern.removeprefix("/").split("/")
-    is_match = len(globs) == len(names) and all(map(fnmatchcase, names, globs))
+    is_match = len(globs) == len(names) and all(map(fnmatchcase, names, globs, strict=False))
     return is_match and (is_folder or not rule.endswith("/"))
 
 

@@ -10,7 +10,6 @@ import json
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from typing import TypeVar
 
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
@@ -26,11 +25,8 @@ For such an object, only its deletion counts as drift.
 """
 _WORKERS = 8
 
-T = TypeVar("T")
-R = TypeVar("R")
 
-
-def in_parallel(call: Callable[[T], R], items: Iterable[T]) -> list[R]:
+def in_parallel[T, R](call: Callable[[T], R], items: Iterable[T]) -> list[R]:
     """Call a function on each item in threads, for calls that mostly wait for the API server."""
     with ThreadPoolExecutor(_WORKERS) as pool:
         return list(pool.map(call, items))

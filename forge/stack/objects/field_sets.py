@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from jsonpointer import escape
 
 from forge.plan.objects import Object
 
-FieldPath: TypeAlias = tuple[str, ...]
+type FieldPath = tuple[str, ...]
 
 MISSING: Final = object()
 

@@ -46,7 +46,7 @@ class _Notes:
         try:
             saved = json.loads(annotation(namespace, MADE_BY_STEPS))
             return cls(set(map(str, saved["uids"])), set(map(str, saved["claims"])))
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             return cls()
 
     def cover(self, live: Object) -> bool:

@@ -58,7 +58,7 @@ def _documents(folder: str, files: Files) -> Iterator[Mapping[str, Any]]:
     for name in sorted(KUSTOMIZATION_FILES.intersection(files.folder(folder) or ())):
         try:
             document = yaml.safe_load(files.read(posixpath.join(folder, name)))
-        except (yaml.YAMLError, ValueError):
+        except yaml.YAMLError, ValueError:
             continue  # kustomize reports it when the step runs
         if isinstance(document, dict):
             yield document

@@ -111,5 +111,5 @@ class _LenientReader:
             return None
         try:
             return self._files.within(root).read(path).decode()
-        except (ForgeError, UnicodeDecodeError):
+        except ForgeError, UnicodeDecodeError:
             return None

@@ -190,5 +190,5 @@ def _restarts_before(pod: Object) -> dict[str, int]:
     try:
         stored = dict(json.loads(annotations.get(RESTARTS_BEFORE, "{}")))
         return {name: int(count) for name, count in stored.items()}
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return {}

@@ -98,7 +98,7 @@ async def _add_public_side(
             add_certificate(snapshot, f"in the Secret {gateway.namespace}/{name}", pem, now)
     except KubeError as error:
         snapshot.remarks.append(f"{unknown} ({error})")
-    except (LookupError, AttributeError, TypeError, ValueError, RecursionError, yaml.YAMLError):
+    except LookupError, AttributeError, TypeError, ValueError, RecursionError, yaml.YAMLError:
         snapshot.remarks.append(f"{unknown}, because the gateway is not laid out as in the chart")
 
 

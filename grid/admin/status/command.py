@@ -147,7 +147,7 @@ def _table(headings: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> Iterat
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     yield ""
     for cells in lines:
-        yield "  ".join(map(str.ljust, cells, widths)).rstrip()
+        yield "  ".join(map(str.ljust, cells, widths, strict=False)).rstrip()
 
 
 def _printable(line: str) -> str:

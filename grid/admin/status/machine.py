@@ -88,9 +88,9 @@ def _ask_gateway(snapshot: Snapshot, name: str, config: Path, now: datetime) -> 
             _add_unenforced_caps(snapshot, settings, config)
         address = str(settings["admin"]["address"])
         readiness = str(settings["admin"].get("readiness_address"))
-    except (FileNotFoundError, KeyError):  # the site has no such gateway, or it has no admin port
+    except FileNotFoundError, KeyError:  # the site has no such gateway, or it has no admin port
         return
-    except (OSError, AttributeError, TypeError, ValueError, IndexError, RecursionError, yaml.YAMLError):
+    except OSError, AttributeError, TypeError, ValueError, IndexError, RecursionError, yaml.YAMLError:
         snapshot.problems.append(f"{config} cannot be read; `praxis-edge -t -c {config}` says why")
         return
     # The address refers to an environment variable, and only the gateway's own process has its value.
@@ -192,5 +192,5 @@ def _get(address: str, path: str) -> tuple[int, str] | None:
             connection.request("GET", path)
             response = connection.getresponse()
             return response.status, response.read(_MAX_BYTES).decode(errors="replace")
-    except (OSError, ValueError, HTTPException):
+    except OSError, ValueError, HTTPException:
         return None

@@ -184,7 +184,7 @@ class EdgeClient:
                 code, message = _read_error(response.read(_MAX_BYTES))
             except TimeoutError:
                 return 0, ProbeFailure(f"no answer within {_TIMEOUT_S:g} s")
-            except (OSError, HTTPException):
+            except OSError, HTTPException:
                 return 0, ProbeFailure("a broken connection")
         if response.status == HTTPStatus.OK and not message:
             return response.status, None
@@ -292,7 +292,7 @@ def _read_error(body: bytes) -> tuple[str, str]:
     """Return the code and the message of the error in a JSON body; empty if it has none."""
     try:
         document = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return "", ""
     code = ""
     if not isinstance(document, dict):

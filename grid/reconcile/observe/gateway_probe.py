@@ -216,7 +216,7 @@ async def probe_gateway(
     """
     try:
         context = identity.context(check_name=bool(target.name), bundle=target.ca.bundle if target.ca else "")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return TlsResult.TRUST_MATERIAL_MISSING, None
     try:
         async with asyncio.timeout(TIMEOUT_S):
@@ -235,7 +235,7 @@ async def probe_gateway(
         return TlsResult.TLS_PROTOCOL_ERROR, None
     except TimeoutError:
         return TlsResult.CONNECT_TIMEOUT, None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return TlsResult.CONNECTION_FAILED, None
 
 
@@ -265,7 +265,7 @@ async def _status(
         while len(body) <= MAX_STATUS_BYTES and (chunk := await reader.read(16 * 1024)):
             body += chunk
         return read_status(bytes(body)) if b" 200 " in head.split(b"\r\n", 1)[0] else None
-    except (StatusRejected, asyncio.IncompleteReadError, asyncio.LimitOverrunError, OSError):
+    except StatusRejected, asyncio.IncompleteReadError, asyncio.LimitOverrunError, OSError:
         return None
 
 

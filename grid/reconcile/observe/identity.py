@@ -141,7 +141,7 @@ def _read_expiries(folder: Path) -> tuple[Expiry, ...]:
         chain = x509.load_pem_x509_certificates((folder / CERTIFICATE).read_bytes())
         roots = x509.load_pem_x509_certificates((folder / CA).read_bytes())
         return expiries(chain[:_MAX_CHAIN], roots)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ()
 
 
@@ -190,7 +190,7 @@ def _check_key_and_chain(texts: dict[str, bytes]) -> IdentityCheck | None:
     chain = x509.load_pem_x509_certificates(texts[CERTIFICATE])[:_MAX_CHAIN]
     try:
         key = load_pem_private_key(texts[KEY], None).public_key()
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return _invalid(KEY, "contains no valid unencrypted private key")
     whole = (Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     if key.public_bytes(*whole) != chain[0].public_key().public_bytes(*whole):
@@ -207,7 +207,7 @@ def _check_key_and_chain(texts: dict[str, bytes]) -> IdentityCheck | None:
 def _is_issued(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 

@@ -41,7 +41,6 @@ _REPLICA_LABELS = frozenset({"engine", "dp_rank", "worker_addr", "WorkerId", "Re
 # SGLang repeats a scheduler's gauges for each model shard, and lists each priority beside the total.
 _SGLANG_REPEAT_LABELS = frozenset({"tp_rank", "pp_rank", "moe_ep_rank", "priority"})
 # A sample line up to its OpenMetrics exemplar. Quoted label values may contain `#`.
-# The groups are atomic because, before Python 3.11.5, `(?:...)*+` keeps part of a failed repetition.
 _WITHOUT_EXEMPLAR = re.compile(r'(?>[^"#]++|"(?>[^"\\]|\\.)*+")*+')
 # The start of JSON or HTML. A sample with a quoted name also starts with `{"`, but no colon follows the name.
 _OTHER_FORMAT = re.compile(rb'\s*+(?:[\[<]|\{\s*+(?:\}|"[^"]*+"\s*+:))')
@@ -120,7 +119,7 @@ def read_exposition(data: bytes, config: MetricsConfig) -> ScrapeResult:
         samples = _merge_repeats(_samples(text, {*metric_names.BUILT_IN, *filter(None, names)}))
         p99_ms = _first(_values(samples, config.pool_name), override.latency_p99_ms, metric_names.P99_MS)
         counted = () if p99_ms is not None else _durations(text, override.latency_p99_ms, config.pool_name)
-    except (ValueError, IndexError, KeyError):
+    except ValueError, IndexError, KeyError:
         # The parser raises these for malformed lines. UnicodeError is a ValueError.
         raise ScrapeRejected(ScrapeReason.MALFORMED) from None
     if config.pool_name is not None and all(each.labels.get("name") != config.pool_name for each in samples):

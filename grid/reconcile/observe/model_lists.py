@@ -64,7 +64,7 @@ async def read_list(
                     raise ListUnreadable("the list exceeds 1 MiB")
     except aiohttp.ClientSSLError:
         raise ListUnreadable("the TLS handshake fails") from None
-    except (aiohttp.ClientError, OSError, ValueError):
+    except aiohttp.ClientError, OSError, ValueError:
         raise ListUnreadable("the server does not answer") from None
     return parse_list(bytes(body))
 
@@ -73,7 +73,7 @@ def parse_list(body: bytes) -> list[ListedModel]:
     """Parse the body of an OpenAI model list. Raises ListUnreadable if it is not one."""
     try:
         return msgspec.json.decode(body, type=_ModelList).data or []
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         raise ListUnreadable("the answer is not an OpenAI model list") from None
 
 

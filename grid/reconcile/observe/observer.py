@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from grid.contract.names import (
     LABEL_MANAGED_BY,
 )
-from grid.crd.base import ResourceInvalid, ResourceModel
+from grid.crd.base import ResourceInvalid
 from grid.crd.network import GridNetwork, read_network
 from grid.crd.provider import InferenceProvider, read_provider
 from grid.crd.site import GridSite, read_site
@@ -41,7 +41,6 @@ from grid.reconcile.observe.stored_topologies import read_topologies
 from grid.reconcile.observed_state import IdentityCheck, ObservedState, StoredTopology
 from grid.reconcile.provider_settings import without_unusable_metrics
 
-V = TypeVar("V", bound=ResourceModel)
 _IDENTITY = ("namespace", "name", "uid", "resourceVersion")
 
 

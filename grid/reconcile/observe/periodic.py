@@ -5,14 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Mapping
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
-
-K = TypeVar("K", bound=Hashable)
-P = TypeVar("P")
 
 
 @dataclass(slots=True)
-class PeriodicTasks(Generic[K, P]):
+class PeriodicTasks[K: Hashable, P]:
     """A keyed set of periodic tasks.
 
     check: runs one iteration and must not raise. It may return another pause for this time.

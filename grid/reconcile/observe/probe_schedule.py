@@ -67,7 +67,7 @@ class ProbeSchedule:
         if self._context[0] != slot:
             try:
                 self._context = slot, self.identity.context(check_name=True)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 self._context = slot, None
         return self._context[1]
 
@@ -123,7 +123,7 @@ class Verification:
                 return await presented_chain(self.host, self.port, self.server_name)
         except TimeoutError:
             return TlsResult.CONNECT_TIMEOUT
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return TlsResult.CONNECTION_FAILED
 
     def _remember(self, chain: Chain | TlsResult, leaf: bytes, context: ssl.SSLContext) -> None:
@@ -145,5 +145,5 @@ class Verification:
 def _expiry(der: bytes) -> float:
     try:
         return x509.load_der_x509_certificate(der).not_valid_after_utc.timestamp()
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         return math.inf

@@ -56,7 +56,7 @@ class ReplicaFinder:
         except KubeError as error:
             why = "each scrape reads one replica: the operator may not read the Service or its EndpointSlices"
             found = Replicas(note=why if error.is_forbidden else "")
-        except (OSError, ValueError):
+        except OSError, ValueError:
             found = Replicas()
         else:
             if len(addresses) > 1:

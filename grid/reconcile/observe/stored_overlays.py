@@ -42,7 +42,7 @@ def parse_overlay(text: str) -> Overlay | None:
     """Parse a stored overlay, or return None if it is invalid and has to be rewritten."""
     try:
         return parse(text.encode())
-    except (OverlayRejected, UnicodeEncodeError):
+    except OverlayRejected, UnicodeEncodeError:
         return None
 
 

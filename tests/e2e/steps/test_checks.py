@@ -16,7 +16,7 @@ from grid.contract.overlay import Admission
 def passes(check, lab=None, **memory):
     try:
         check(ScenarioContext(lab, memory))
-    except (CheckFailed, CheckPending):
+    except CheckFailed, CheckPending:
         return False
     return True
 

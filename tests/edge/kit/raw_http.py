@@ -148,7 +148,7 @@ class RawClient:
                 assert data.endswith(b"\r\n"), data[-10:]
                 body += data[:-2]
             assert await self._reader.readexactly(2) == b"\r\n"
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return body, False
         return body, True
 

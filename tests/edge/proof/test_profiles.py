@@ -146,7 +146,7 @@ async def _is_closed_to_others(made: Lab) -> None:
         async with httpx.AsyncClient(verify=context, timeout=30) as client:
             try:
                 outcome: object = (await client.post(url, json={"model": MODEL})).status_code
-            except (httpx.TransportError, ssl.SSLError):  # the alert, or the reset that may overtake it
+            except httpx.TransportError, ssl.SSLError:  # the alert, or the reset that may overtake it
                 outcome = httpx.TransportError
         assert outcome == refusal
 

@@ -145,7 +145,7 @@ async def test_polling_is_used_when_watches_are_exhausted(
 ) -> None:
     refused = []
 
-    def stingy(*folders: Path, force_polling: bool, **options: Any) -> AsyncGenerator[set[FileChange], None]:
+    def stingy(*folders: Path, force_polling: bool, **options: Any) -> AsyncGenerator[set[FileChange]]:
         if not force_polling:
             refused.append(folders)
             raise OSError(errno.ENOSPC, "no watches left")

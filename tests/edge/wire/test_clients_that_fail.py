@@ -321,7 +321,7 @@ async def test_a_storm_of_leaving_clients_leaves_nothing_behind() -> None:
                     await raw.until(b"abc\r\n")
                 else:
                     await raw.reply()
-            except (Closed, asyncio.IncompleteReadError):
+            except Closed, asyncio.IncompleteReadError:
                 pass
             raw.reset() if n % 2 else raw.close()
 

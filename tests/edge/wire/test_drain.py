@@ -7,7 +7,6 @@ import socket
 import ssl
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
@@ -19,7 +18,6 @@ from tests.kit.backends import OK, Received, Wire, backend, echo
 from tests.kit.certs import Authority, client_context, server_context
 from tests.kit.eventually import soon
 
-T = TypeVar("T")
 BRIEF = Limits(keepalive_least_s=0.1)
 STREAM = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"
 
@@ -74,7 +72,7 @@ async def test_a_client_in_its_handshake_is_answered(tmp_path: Path) -> None:
     async with backend(echo) as upstream, gateway(cluster(upstream.port), tls=tls) as edge:
         reader, writer = await asyncio.open_connection("127.0.0.1", edge.port)
 
-        async def until(done: Callable[[], T]) -> T:
+        async def until[T](done: Callable[[], T]) -> T:
             while True:
                 try:
                     return done()

@@ -73,7 +73,7 @@ def together(first, second):
         return Sample(one.at, CallSnapshot({**one.snapshot.calls, **other.snapshot.calls}))
 
     around = [(one.earlier, one.before, one.after_reset, one.before_restore) for one in (first, second)]
-    return Looks(*map(both, *around), list(map(both, first.later, second.later)))
+    return Looks(*map(both, *around, strict=False), list(map(both, first.later, second.later, strict=False)))
 
 
 @pytest.mark.parametrize(("service", "expected"), [("web", True), ("worker", False)])

@@ -38,7 +38,7 @@ def test_every_write_warns_about_skipped_rules(monkeypatch, tmp_path, rules):
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("libc", "python", "required"), [("glibc", "3.14", True), ("glibc", "3.15", False), ("", "3.12", False)]
+    ("libc", "python", "required"), [("glibc", "3.14", True), ("glibc", "3.15", False), ("", "3.14", False)]
 )
 def test_the_engine_is_required_only_where_it_has_wheels(monkeypatch, tmp_path, libc, python, required):
     monkeypatch.setattr(platform, "libc_ver", lambda: (libc, ""))

@@ -83,7 +83,7 @@ def fetch(address: str, port: int = PORT, path: str = "/") -> str:
             return str(answer.read().decode())
     except urllib.error.HTTPError as error:
         return str(error.code)
-    except (OSError, http.client.IncompleteRead):  # the pod may be stopped in mid-response
+    except OSError, http.client.IncompleteRead:  # the pod may be stopped in mid-response
         return "refused"
 
 

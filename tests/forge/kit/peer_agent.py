@@ -112,7 +112,7 @@ def attempt(how, address):
     began = time.monotonic()
     try:
         WAYS[how](address)
-    except (TimeoutError, BlockingIOError):
+    except TimeoutError, BlockingIOError:
         return "silence"
     except OSError as error:
         return f"{type(error).__name__} {error}"

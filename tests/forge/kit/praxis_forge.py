@@ -128,5 +128,6 @@ def processes_left(folder: Path) -> dict[int, str]:
             return True  # it has just exited; look again
 
     return eventually(
-        lambda: processes_with(str(folder)), lambda found: not any(map(is_ending, found, found.values()))
+        lambda: processes_with(str(folder)),
+        lambda found: not any(map(is_ending, found, found.values(), strict=False)),
     )

@@ -136,4 +136,4 @@ def shop_images(docker) -> None:
     packages = {}
     for name in {"psycopg-binary"} | wheelhouse.needed("psycopg") | wheelhouse.needed("redis"):
         packages.update(wheelhouse.installed_files(metadata.distribution(name)))
-    praxis_image.base(docker, "python:3.12-slim", packages)
+    praxis_image.base(docker, "python:3.15-slim", packages)

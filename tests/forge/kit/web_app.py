@@ -60,7 +60,7 @@ def answer(address: str, port: int, timeout_s: float = 5) -> str | None:
     try:
         with opener.open(f"http://{address}:{port}", timeout=timeout_s) as response:
             return response.read().decode()
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return None
 
 

@@ -135,7 +135,7 @@ async def overlay_of(api: EmbeddedApi, gateway: str) -> Overlay | None:
         return parse(
             found["data"]["grid-config.json"].encode(), expected=Scope("production", gateway, gateway)
         )
-    except (KubeError, OverlayRejected, KeyError):
+    except KubeError, OverlayRejected, KeyError:
         return None
 
 

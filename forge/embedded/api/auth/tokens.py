@@ -53,7 +53,7 @@ class TokenSigner:
         """Return the claims if the signature is valid, otherwise None. Does not check expiry."""
         try:
             return _claims(json.loads(jwt.PyJWS().decode(token, self._key.public_key(), [ALGORITHM])))
-        except (jwt.InvalidTokenError, ValueError):
+        except jwt.InvalidTokenError, ValueError:
             return None
 
     def key_set(self) -> Json:

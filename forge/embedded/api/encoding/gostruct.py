@@ -132,7 +132,7 @@ def _bytes(value: Any, state: _DecodeState, _path: str) -> Any:
     unwrapped = value.replace("\r", "").replace("\n", "")
     try:
         base64.b64decode(unwrapped, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         bad = re.search(r"[^A-Za-z0-9+/=\r\n]", value)
         location = bad.start() if bad else len(value)
         raise GoTypeError(f"illegal base64 data at input byte {location}") from None

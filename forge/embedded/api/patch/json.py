@@ -33,7 +33,7 @@ def apply_json(doc: JSON, ops: Any) -> JSON:
         )
     try:
         return _apply_all(copy.deepcopy(doc), ops)
-    except (JsonPatchException, JsonPointerException, ValueError):
+    except JsonPatchException, JsonPointerException, ValueError:
         raise apply_error() from None
     except RecursionError:
         raise too_deep() from None
@@ -106,7 +106,7 @@ def _has_same_booleans(found: Any, wanted: Any) -> bool:
     if isinstance(found, dict):
         return all(_has_same_booleans(found[key], wanted[key]) for key in found)
     if isinstance(found, list):
-        return all(map(_has_same_booleans, found, wanted))
+        return all(map(_has_same_booleans, found, wanted, strict=False))
     return isinstance(found, bool) == isinstance(wanted, bool)
 
 

@@ -81,7 +81,7 @@ def _cidr(text: str) -> bool:
 def _base64(text: str) -> bool:
     try:
         base64.b64decode(text.replace("\r", "").replace("\n", ""), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return False
     return True
 

@@ -27,7 +27,7 @@ def compiled(pattern: str) -> re.Pattern[str] | None:
     """
     try:
         return re.compile(_translate(pattern), re.ASCII)
-    except (re.error, KeyError, OverflowError, RecursionError):
+    except re.error, KeyError, OverflowError, RecursionError:
         return None
 
 
@@ -41,7 +41,7 @@ def syntax_error(pattern: str) -> str:
         re.compile(_translate(pattern), re.ASCII)
     except KeyError as unknown:
         return f"error parsing regexp: invalid character class range: `[:{unknown.args[0]}:]`"
-    except (OverflowError, RecursionError):
+    except OverflowError, RecursionError:
         return "error parsing regexp: expression too large"
     except re.error as error:
         return _go_message(error, pattern)

@@ -153,7 +153,7 @@ def _canonical(step: str) -> str:
         return step
     try:
         value = json.loads(rest)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise FieldsV1Error(f"invalid path element: {step}") from None
     if (kind == "k") != isinstance(value, dict) or (kind == "i") != (type(value) is int and kind == "i"):
         raise FieldsV1Error(f"invalid path element: {step}")

@@ -20,7 +20,7 @@ def field_paths(live: JSON, schema: Schema) -> set[Path]:
     """Return the field paths in the last-applied annotation, or an empty set if it is unreadable."""
     try:
         last = json.loads(_annotations(live).get(ANNOTATION) or "")
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         return set()
     if not isinstance(last, dict) or type_errors(last, schema):
         return set()

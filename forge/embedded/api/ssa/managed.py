@@ -97,7 +97,7 @@ def _entry(entry: Any) -> tuple[ManagerId, OwnedFields] | None:
         return None
     try:
         fields = parse(entry.get("fieldsV1") or {})
-    except (FieldsV1Error, RecursionError):
+    except FieldsV1Error, RecursionError:
         return None
     return manager_id(names[0], operation, version, names[2]), OwnedFields(fields, version, names[3])
 
@@ -131,7 +131,7 @@ def _second(at: str) -> float:
         return float("-inf")
     try:
         return int(datetime.fromisoformat(at).timestamp())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return float("-inf")
 
 

@@ -117,7 +117,7 @@ class HostFront:
         for _ in range(_BACKLOG):
             try:
                 client, peer = self._socket.accept()
-            except (BlockingIOError, ConnectionError):
+            except BlockingIOError, ConnectionError:
                 return
             except OSError:  # out of descriptors
                 self._loop.remove_reader(self._socket)

@@ -157,7 +157,7 @@ def socket_descriptors(pid: int) -> Iterator[tuple[int, int]]:
     """Yield the number and the inode of each socket of a process, which may exit meanwhile."""
     try:
         paths = list(Path(f"/proc/{pid}/fd").iterdir())
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return
     except PermissionError:
         if procfs.is_zombie(pid) or not procfs.read(f"/proc/{pid}/cmdline"):  # it is exiting

@@ -176,7 +176,7 @@ class Switch:
                     shaper = Shaper(**settings)
                     before = self._shapers.get((sender, receiver), shaper)
                     shapers[sender, receiver] = before if before == shaper else shaper
-        except (ValueError, TypeError, AttributeError):
+        except ValueError, TypeError, AttributeError:
             log.exception("links not loaded")
             return
         self._collect_counts()

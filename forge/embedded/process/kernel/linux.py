@@ -61,7 +61,7 @@ def pidfd_getfd(pidfd: int, number: int) -> int:
 
 @contextmanager
 def quiet_fork() -> Iterator[None]:
-    """Silence Python 3.12's warning about a preexec_fn in a threaded process.
+    """Silence Python's warning about a preexec_fn in a threaded process.
 
     The warning is about deadlocks, and Forge's preexec functions take no lock.
     """

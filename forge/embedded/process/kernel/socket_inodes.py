@@ -118,7 +118,7 @@ def has_sock_diag(protocol: str) -> bool:
                 own.listen()
             address = own.getsockname()
             return _look_up(protocol, address, address)[1] == os.fstat(own.fileno()).st_ino
-    except (OSError, AttributeError):  # only Linux has AF_NETLINK
+    except OSError, AttributeError:  # only Linux has AF_NETLINK
         return False
 
 

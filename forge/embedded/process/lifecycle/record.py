@@ -109,5 +109,5 @@ def _parse(content: bytes) -> ProcessRecord | None:
     try:
         raw = json.loads(content)
         return ProcessRecord(ProcessStatus.parse(raw["status"]), raw["root"], raw["scope"], raw["boot"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None

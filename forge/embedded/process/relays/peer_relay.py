@@ -192,7 +192,7 @@ class PeerRelay:
         """Relay the next waiting client. Returns False if there is none to accept."""
         try:
             client, peer = self._listener.accept()
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             return False
         except OSError:  # out of descriptors
             self._loop.remove_reader(self._listener)

@@ -27,7 +27,7 @@ def read(root: str) -> dict[str, str]:
         recorded = json.loads(_record(root).read_bytes())
         former_root = recorded["root"]
         sources = dict(recorded["sources"])
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return {}
     for target, source in sources.items():
         if former_root != root and not Path(source).exists():

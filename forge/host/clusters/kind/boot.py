@@ -52,7 +52,7 @@ class NodeBoot:
         """
         try:
             recorded = dict(json.loads((folder.path / _FILE).read_bytes()))
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return False
         names = {*recorded, *self.started}.difference(faulted_nodes.read(folder))
         return self.seconds_left > 0 and any(recorded.get(name) != self.started.get(name) for name in names)

@@ -147,7 +147,7 @@ class KindClusters:
             if not present:
                 return False
             return self._observe_one(owner, self._recorded_target(key, wanted), present).owner == owner
-        except (EngineError, ForgeError):
+        except EngineError, ForgeError:
             return False
 
     def _recorded_target(self, key: Key, wanted: ClusterResource) -> ClusterTarget:
@@ -163,7 +163,7 @@ class KindClusters:
         """
         try:
             nodes.remove_all(self._engine, full_name)
-        except (EngineError, ForgeError):
+        except EngineError, ForgeError:
             return False
         return True
 

@@ -100,5 +100,5 @@ def _reconnect(engine: Engine, node: Node, network: str, *options: str) -> None:
 def _read(folder: ClusterDirectory) -> dict[str, list[str]]:
     try:
         return dict(json.loads((folder.path / _FILE).read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return {}

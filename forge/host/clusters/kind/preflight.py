@@ -32,7 +32,7 @@ def default_node_image(kind: str) -> str | None:
         with Path(kind).open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
             found = _DEFAULT_IMAGE.search(data)
             return found[0].decode() if found else None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

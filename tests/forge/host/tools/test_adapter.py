@@ -171,7 +171,7 @@ def test_background_processes_die_with_the_command(tools: LabTools, tmp_path: Pa
 def _runs(pid: int) -> bool:
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     return state not in ("Z", "X")
 

@@ -22,11 +22,11 @@ metadata: {name: NAME}
 spec:
   runtime: {}
   inputs: [{name: COLOR, default: plain}]
-  images: [{name: "python:3.12-slim", process: ["false"]}]
+  images: [{name: "python:3.15-slim", process: ["false"]}]
   secrets: [{name: key}]
   services:
     - name: echo
-      image: python:3.12-slim
+      image: python:3.15-slim
       network: environment
       entrypoint: python3 -u
       args: [/app/echo.py]
@@ -54,7 +54,7 @@ def forge(request, tmp_path):
     env = {"FORGE_RUNTIME": request.param, "XDG_STATE_HOME": str(tmp_path / "xdg")}
     if request.param == "docker":
         docker = request.getfixturevalue("docker")
-        python_image(docker, "python:3.12-slim")
+        python_image(docker, "python:3.15-slim")
         env["DOCKER_HOST"] = f"unix://{docker.socket_path}"
     (tmp_path / "forge.yaml").write_text(FILE.replace("NAME", f"daily-{secrets.token_hex(4)}"))
     (tmp_path / "app").mkdir()

@@ -23,7 +23,7 @@ from tests.kit.ports import free_port
 pytestmark = pytest.mark.docker
 
 MINIMAL = Path(__file__).parents[4] / "environments" / "minimal"
-IMAGE = "python:3.12-slim"
+IMAGE = "python:3.15-slim"
 
 
 @pytest.fixture

@@ -59,7 +59,7 @@ def removed_in(mine: Any, theirs: Any) -> bool:
     if isinstance(theirs, dict) and isinstance(mine, dict):
         return all(removed_in(mine.get(k), v) for k, v in theirs.items() if k in mine)
     if isinstance(theirs, list) and isinstance(mine, list):
-        return len(theirs) == len(mine) and all(map(removed_in, mine, theirs))
+        return len(theirs) == len(mine) and all(map(removed_in, mine, theirs, strict=False))
     return True
 
 
