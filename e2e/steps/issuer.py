@@ -37,7 +37,7 @@ class Issuer:
 
     def token(self, tenant: str, lifetime_s: int = 600) -> str:
         claims = {"iss": self.url, "aud": AUDIENCE, "sub": tenant, "exp": int(time.time()) + lifetime_s}
-        return jwt.encode(claims, self._key, "ES256")
+        return jwt.encode(claims, jwt.Key.load(self._key, "ES256"), "ES256")
 
     def close(self) -> None:
         self._server.shutdown()

@@ -23,7 +23,7 @@ MODELS = [{"name": "m", "servers": ["http://127.0.0.1:1"]}]
 
 def token(user):
     claims = {"iss": ISSUER["issuer"], "aud": "praxis", "exp": time.time() + 600, "sub": user}
-    return jwt.encode(claims, KEYS["RS256"], "RS256", {"kid": "RS256"})
+    return jwt.encode(claims, jwt.Key.load(KEYS["RS256"], "RS256"), "RS256", {"kid": "RS256"})
 
 
 async def keys_or_echo(request):

@@ -95,7 +95,10 @@ def gateway(tmp_path, monkeypatch):
                 claims = {name: value for name, value in claims.items() if value is not None}
                 key = {**KEYS, "RS512": KEYS["RS256"], "HS256": "k" * 32}.get(algorithm)
                 return jwt.encode(
-                    claims, key, algorithm, {"kid": kid or algorithm} if header is None else header
+                    claims,
+                    None if key is None else jwt.Key.load(key, algorithm),
+                    algorithm,
+                    {"kid": kid or algorithm} if header is None else header,
                 )
 
             async def status(credential):

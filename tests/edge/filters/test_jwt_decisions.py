@@ -20,8 +20,8 @@ KEY = jwt.algorithms.ECAlgorithm.to_jwk(SIGNER.public_key(), as_dict=True) | {"k
 ISSUER = {"issuer": "https://login.invalid", "audiences": ["gateway"]}
 EXPIRY = int(time.time()) + 86_400
 CLAIMS = {"iss": ISSUER["issuer"], "aud": "gateway", "exp": EXPIRY, "sub": "alice"}
-TOKEN = jwt.encode(CLAIMS, SIGNER, "ES256", {"kid": "a"}).encode()
-FOREIGN = jwt.encode(CLAIMS | {"iss": "other"}, SIGNER, "ES256").encode()
+TOKEN = jwt.encode(CLAIMS, jwt.Key.load(SIGNER, "ES256"), "ES256", {"kid": "a"}).encode()
+FOREIGN = jwt.encode(CLAIMS | {"iss": "other"}, jwt.Key.load(SIGNER, "ES256"), "ES256").encode()
 BEARER = {b"authorization": b"Bearer " + TOKEN}
 REFUSED = "401 unauthorized"
 UNAVAILABLE = "503 auth_unavailable"

@@ -29,7 +29,9 @@ def verify(*, jwks=(KEY,), kid="a", header=None, key_age_s=0.0, late_s=-60.0, se
     options = IssuerOptions.model_validate({"issuer": ISSUER, "audiences": ["gateway"], **(settings or {})})
     claims = {"iss": ISSUER, "aud": "gateway", "exp": EXPIRY, "sub": "alice"} | claims
     present = {name: value for name, value in claims.items() if value is not None}
-    token = jwt.encode(present, SIGNER, "ES256", header or ({"kid": kid} if kid else None))
+    token = jwt.encode(
+        present, jwt.Key.load(SIGNER, "ES256"), "ES256", header or ({"kid": kid} if kid else None)
+    )
     verifier = TokenVerifier([Issuer(options, keys, None, {})])
     return verifier.verify(token.encode(), 100 + key_age_s, EXPIRY + late_s)
 

@@ -39,7 +39,9 @@ class TokenSigner:
     """Sign and verify service account tokens (JWTs) with the cluster's signing key."""
 
     def __init__(self, key: ec.EllipticCurvePrivateKey) -> None:
-        self._key = key
+        self._private = jwt.Key.load(key, ALGORITHM)
+        self._public = jwt.Key.load(key.public_key(), ALGORITHM)
+        self._jwk = ECAlgorithm.to_jwk(key.public_key(), as_dict=True)
         der = key.public_key().public_bytes(
             serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
         )
@@ -47,19 +49,18 @@ class TokenSigner:
 
     def sign(self, claims: TokenClaims, issued_at: int) -> str:
         header = {"kid": self.key_id, "typ": None}
-        return jwt.encode(_payload(claims, issued_at), self._key, ALGORITHM, header)
+        return jwt.encode(_payload(claims, issued_at), self._private, ALGORITHM, header)
 
     def read(self, token: str) -> TokenClaims | None:
         """Return the claims if the signature is valid, otherwise None. Does not check expiry."""
         try:
-            return _claims(json.loads(jwt.PyJWS().decode(token, self._key.public_key(), [ALGORITHM])))
+            return _claims(json.loads(jwt.PyJWS().decode(token, self._public, [ALGORITHM])))
         except jwt.InvalidTokenError, ValueError:
             return None
 
     def key_set(self) -> Json:
         """Return the public key as a JSON Web Key Set."""
-        key = ECAlgorithm.to_jwk(self._key.public_key(), as_dict=True)
-        return {"keys": [{"use": "sig", "kid": self.key_id, "alg": ALGORITHM, **key}]}
+        return {"keys": [{"use": "sig", "kid": self.key_id, "alg": ALGORITHM, **self._jwk}]}
 
 
 def _payload(claims: TokenClaims, issued_at: int) -> Json:
