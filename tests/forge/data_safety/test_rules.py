@@ -58,6 +58,27 @@ def db(*, keep=None, secret=False, job=None, **fields):
     return lab(services=services, volumes=[volume], secrets=[{"name": "pw"}] * secret, inputs=inputs)
 
 
+def migrated(server="sleep 600 & wait", test="true"):
+    """A lab whose service `tests` needs the server `db`, and a job that mounts the folder `schema`."""
+
+    def service(name, script, **fields):
+        return {
+            "name": name,
+            "image": IMAGE,
+            "args": ["sh", "-c", f'trap "exit 0" TERM; {script}', "/shared"],
+            **fields,
+        }
+
+    shared = {"source": "shared", "target": "/shared"}
+    needs = [{"name": "db"}, {"name": "migrate", "condition": "completed"}]
+    services = [
+        service("db", server, volumes=[shared]),
+        service("migrate", "true", job=True, volumes=[{"source": "schema", "target": "/schema"}]),
+        service("tests", test, autoStart=False, dependsOn=needs, volumes=[shared]),
+    ]
+    return file("schema/1.sql", "one"), file("shared/.keep", ""), lab(services=services), UP
+
+
 def stack(*steps, other=(), **cluster):
     """A lab whose cluster `dev` runs the stack `first`, with the steps in *other*, and then `app`."""
     stacks = {"first": {"steps": [*other, setting("first")]}, "app": {"steps": [*steps]}}
@@ -147,6 +168,7 @@ BACK_TO_KEPT_DATA = (
     db(), UP, PUT_ROW, DOWN, run(f"test --keep -- {WIPES}"), *IS_UNCHANGED, run("status"),
     run("plan --detailed-exitcode"), DOWN, *IS_UNCHANGED, run("down -v"), NO_STATE,
 )
+WORKER = (file("worker.sh", "exec sleep 600"), lab(services=[{"name": "worker", "command": "sh worker.sh"}]), UP)
 ON_EMBEDDED = {
     "a dropped Namespace needs the flag, which plan says": (
         NAMESPACE, stack(MANIFEST), UP, stack(setting("b")), run("plan", says="up --delete-data`"),
@@ -219,6 +241,26 @@ ON_EMBEDDED = {
     ),
     "a command does not run without a variable that only .env has": (
         db(), UP, file(".env", "export URL=db://test\n"), stops("exec -e URL db true", "FG0881"), run("exec -e OTHER db true"),
+    ),
+    "test stops on edited code outside git, and the printed restart ends that": (
+        *WORKER, file("worker.sh", "exec sleep 601"), stops("test -- true", "FG0945", "worker.sh", code=6),
+        follow("restart"), run("test -- true"),
+    ),
+    "edits of tests, documents and data stop nothing, nor does one that is ignored": (
+        *WORKER, file("test_it.py", "#"), file("README.md", "#"), file("rows.csv", "1"), run("test -- true"),
+        file("worker.sh", "exec sleep 601"), run("test --ignore-edits -- true"),
+    ),
+    "test stops on an edited or new migration until its job has run": (
+        *migrated(), file("schema/1.sql", "two"), stops("test --service tests", "FG0945", "schema/1.sql", "service start migrate", code=6),
+        run("service start migrate"), run("test --service tests"),
+        file("schema/2.sql", "new"), stops("test -- true", "FG0945", "schema/2.sql", code=6), run("test --ignore-edits -- true"),
+    ),
+    "a migration that is saved unchanged stops nothing, nor does another mounted file": (
+        *migrated(), file("schema/1.sql", "one"), file("schema/report.txt", "ok"), run("test --service tests"),
+    ),
+    "a test fails if its server has died": (
+        *migrated(server='until [ -e "$0"/die ]; do sleep 0.05; done; exit 3', test=': >"$0"/die; sleep 2'),
+        stops("test --service tests", "FG0940", "service/db exited with 3", code=6),
     ),
     "a secret that the user writes is their choice": (
         db(secret=True), UP, DOWN, file(".forge/secrets/pw/value", "mine"), UP, in_db("echo $PW", "mine"),

@@ -100,6 +100,7 @@ NOT_VARIED = {
     "exec": ("secrets", "stdin", "nodes", "unless", "undo", "capture", "secret", "reads", "writes"),
     "capture": ("secret",),
     "wait": ("selector",),
+    "helm": ("mayRegenerate",),
     "kustomize": ("images", "patches"),
     **dict.fromkeys(("manifest", "template-manifest", "url"), ("images", "patches", "namespace")),
     **dict.fromkeys(("namespace", "configmap", "secret", "deployment", "service"), ("labels", "annotations")),

@@ -34,19 +34,23 @@ def test_followers_see_an_exit_and_a_saved_source_restarts_the_process(tmp_path)
 
 
 @pytest.mark.long
-def test_pytest_passes_with_one_warning_about_an_edit(tmp_path):
+def test_pytest_stops_on_an_edit_unless_told_to_ignore_it(tmp_path):
     spec = {"services": [{"name": "worker", "command": "sh worker.sh"}]}
     with embedded_lab(tmp_path, spec, {"worker.sh": WORKER, "test_it.py": TESTS}) as forge:
         for command in ("init", "add ."):
             subprocess.run(["git", *command.split()], cwd=tmp_path, check=True, capture_output=True)
         forge("up")
         (tmp_path / "test_it.py").write_text(f"{TESTS}\n")
-        assert "old code" not in run_pytest(forge)[0]
+        run_pytest(forge)
         with (tmp_path / "worker.sh").open("a") as script:
             script.write("# edited\n")
-        assert run_pytest(forge)[0].count("worker.sh changed after worker started") == 1
-        nested = forge("test", "--", sys.executable, "-m", "pytest")
-        assert (nested.stdout + nested.stderr).count("worker.sh changed after worker started") == 1
+        refusal = run_pytest(forge, code=1)[0]
+        assert "FG0945" in refusal
+        assert "passed" not in refusal
+        warning = "worker.sh changed after worker started"
+        assert run_pytest(forge, "--ignore-edits")[0].count(warning) == 1
+        nested = forge("test", "--ignore-edits", "--", sys.executable, "-m", "pytest")
+        assert (nested.stdout + nested.stderr).count(warning) == 1
 
 
 def git(folder, *arguments):
