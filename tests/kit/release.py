@@ -28,6 +28,19 @@ OLDEST, *BETWEEN, NEWEST = COMMITS
 VERSIONS = [OLDEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN), NEWEST]
 """The parameters of a test that runs each release. CI runs the oldest and the newest."""
 ROOT = Path(__file__).resolve().parents[2]
+_PIDFD_CALLS = """\
+import _signal, ctypes, os
+
+def call(*arguments):
+    result = ctypes.CDLL(None, use_errno=True).syscall(*arguments)
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
+
+os.pidfd_open = lambda pid, flags=0: call(434, pid, flags)
+_signal.pidfd_send_signal = lambda fd, number, *_: call(424, fd, int(number), None, 0)
+"""
+"""Two system calls that the oldest release needs, and that conda-forge's Python lacks."""
 
 
 def source(version: str) -> Path:
@@ -56,4 +69,6 @@ def unpack(folder: Path, version: str = "0.1.0") -> Path:
         pytest.skip(f"commit {commit} is not in this checkout; try `git fetch --unshallow`")
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    if version == OLDEST and not hasattr(os, "pidfd_open"):
+        (folder / "sitecustomize.py").write_text(_PIDFD_CALLS)
     return folder
