@@ -26,7 +26,9 @@ markdown_extensions:
       permalink: true
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}  # the same anchors as on GitHub
 nav:
-  - Home: index.md
+  - Home:
+      - index.md
+      - install.md
   - Forge:
       - Guides:
           - guides/forge/tutorial.md
@@ -84,7 +86,6 @@ nav:
       - Guides:
           - guides/troubleshooting.md
           - upgrading.md
-          - upgrading-older.md
           - support.md
           - performance.md
       - Reference:

@@ -245,10 +245,10 @@ class Exchange(RequestState):
         return overlays is not None and self.listed_at > 0 and self.candidate not in overlays.listed_at
 
     def write_off(self) -> bool:
-        """Release an abandoned request's slots and reservations, and return whether it is abandoned.
+        """Free the slots and reservations of a request whose client has left. Return False if it has not.
 
-        Its server is silent, but may only be slow. So the request stays open, and its report is booked if one
-        comes. A paid API's request keeps everything.
+        This is called when the server is silent. The server may only be slow, so the request stays open, and
+        a late usage report is still booked. A request to a paid API keeps its slots and reservations.
         """
         if self.is_abandoned and not self.is_written_off and not self._is_at_paid_api():
             self.is_written_off = self.met_silence = True

@@ -54,3 +54,9 @@ def test_pages_named_outside_the_manual_exist() -> None:
     assert named
     assert [path for path, _ in named if not (ROOT / path).exists()] == []
     assert [(path, anchor) for path, anchor in named if anchor and anchor not in anchors(ROOT / path)] == []
+
+
+def test_the_readmes_lab_is_an_excerpt_of_its_template() -> None:
+    template = iter(guides.read("environments/two-clusters/forge.yaml").splitlines())
+    excerpt = guides.blocks("README.md#bring-up-clusters", "yaml")[0].splitlines()
+    assert [line for line in excerpt if f"  {line}" not in template] == []

@@ -139,10 +139,10 @@ class FreezeMonitor:
         watch.is_down = is_down
 
     def _own_counts(self, watch: _Watch) -> list[float]:
-        """Return this process's reads from the server, and the cluster's open requests there.
+        """Return two counts of this process: its reads from the watched server, and its open requests there.
 
-        Reads by other clusters at the address count, unless one is checked at another path, and so may be
-        another server behind the same proxy.
+        Reads that other clusters make at the same address count too. A cluster with another check path is
+        left out, because it may be a different server behind the same proxy.
         """
         address, reads = str(watch.endpoint), 0
         for name, activity in self._connector.activities[address].items():

@@ -11,15 +11,17 @@ from typer.core import TyperGroup
 from forge.cli.command_table import CommandTable
 
 SECTIONS = {
-    "Set up a lab": ("config", "doctor", "plan", "build", "pull", "up", "apply", "down"),
+    "Set up a lab": ("config", "doctor", "plan", "build", "pull", "up", "down"),
     "Or use what already runs": ("attach", "detach"),
-    "Look at it": ("status", "ps", "output", "logs", "ui", "graph", "export"),
+    "Look at it": ("status", "output", "logs", "ui", "graph", "export"),
     "Test it": ("test", "run", "exec", "fault", "evidence"),
     "Halt it for a while": ("stop", "start", "restart", "suspend", "resume"),
     "Work on one part": ("service", "cluster", "stack"),
     "Manage this machine": ("ls", "gc", "cache"),
-    "Get help": ("explain", "completion"),
+    "Get help": ("explain",),
 }
+ALIASES = {"up": "apply", "status": "ps"}
+"""The commands that the help lists beside the one that they duplicate."""
 _WITH_DOCKER = "Use `docker {verb}`; a service's container is called LAB-SERVICE."
 _WITH_ATTACH = "To keep using Compose, start the project with it and run `praxis-forge attach`."
 _FOR_COMPOSE = {
@@ -144,12 +146,19 @@ class CommandsByTask(TyperGroup):
             ctx.fail(f"No such command {name!r}. Did you mean {meant}?")
         return super().resolve_command(ctx, args)
 
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        for option in self.params:
+            if option.name == "show_completion":
+                vars(option)["help"] = "Print this shell's completion script. Alias: `completion SHELL`."
+        super().format_options(ctx, formatter)
+
     def format_commands(self, ctx: Any, formatter: Any) -> None:  # noqa: ARG002 - typer's signature
-        width = max(map(len, self.commands))
+        labels = {name: f"{name}, {alias}" for name, alias in ALIASES.items()}
+        width = max(map(len, [*self.commands, *labels.values()]))
         for title, names in SECTIONS.items():
             rows = []
             for name in names:
                 summary = self.commands[name].get_short_help_str(formatter.width - width - 4)
-                rows.append((name.ljust(width), summary))
+                rows.append((labels.get(name, name).ljust(width), summary))
             with formatter.section(title):
                 formatter.write_dl(rows)

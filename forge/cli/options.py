@@ -17,7 +17,7 @@ from typer import Option
 from forge.durations import duration_in, seconds
 
 Command = Callable[..., None]
-_NEVER_PROMPTS = "Accepted for compatibility; Forge never prompts."
+_HAS_NO_EFFECT = "Changes nothing; accepted for the scripts of praxis-proxy."
 
 
 def parse_duration(text: str) -> float:
@@ -151,7 +151,7 @@ class GlobalFlags:
     dry_run: Annotated[bool, Option("--dry-run", help="Make no changes; preview them if there are any.")] = (
         False
     )
-    non_interactive: Annotated[bool, Option("--non-interactive", hidden=True, help=_NEVER_PROMPTS)] = False
+    non_interactive: Annotated[bool, Option("--non-interactive", hidden=True, help=_HAS_NO_EFFECT)] = False
     is_read_only: bool = False
     """Whether the command changes nothing. The command declares this, and it is not a flag."""
     command: str = ""
@@ -183,7 +183,7 @@ Timeout = Annotated[
         "Time limit for each action, and for each service to become ready.", least=0.1, envvar="FORGE_TIMEOUT"
     ),
 ]
-Force = Annotated[bool, Option("--force", help=_NEVER_PROMPTS)]
+Force = Annotated[bool, Option("--force", help=_HAS_NO_EFFECT)]
 NoDeps = Annotated[bool, Option("--no-deps", help="Do not start the services that it depends on.")]
 NoBuild = Annotated[
     bool, Option("--no-build", help="Build no image; use the existing ones, even if their files changed.")

@@ -97,10 +97,10 @@ def had_lasting_connection(caller: str, target: Target, graph: CallGraph, looks:
 
 
 def has_returned(caller: str, target: Target, graph: CallGraph, looks: Looks) -> bool:
-    """Whether the caller has connected to the target since the restore, or to a replica since the reset.
+    """Return True if the caller has connected again after the outage, to the target or one of its replicas.
 
-    One replica of a server is enough, because a balancer may leave the others idle. But each replica of a
-    worker, which nobody calls, must replace its lasting connection.
+    A caller may have replicas too. If it is a server, one reconnected replica is enough, because a balancer
+    may leave the others idle. If it is a worker, which nobody calls, each replica must reconnect.
     """
     last = looks.later[-1]
     calls = list(_calls(caller, target, graph, last))

@@ -148,7 +148,7 @@ class TargetResult:
         return list(pairs.values())
 
     def without_verdict(self, why: str) -> TargetResult:
-        """Return the result after an error of Forge's own. Findings and doubts stand, but no pass does."""
+        """Return a target's result after Forge itself has failed. Findings stay, and passes are dropped."""
         if self.findings:
             return self.with_notes(why)
         return replace(self, outcome=Outcome.NOT_JUDGED, pairs=tuple(self.doubts)).with_notes(why)

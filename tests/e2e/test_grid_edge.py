@@ -26,6 +26,7 @@ from e2e.steps.isolation.pods import LABEL
 from tests.e2e.kit.grid_labs import add_from_readme, brought_up, copied, run_one, transcript
 from tests.forge.kit.praxis_forge import processes_with
 from tests.kit.eventually import soon
+from tests.kit.guides import blocks
 from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
@@ -73,6 +74,9 @@ def test_scenario_passes(lab, scenario):
     record = run_one(lab, scenario)
     assert record.outcome.ok, transcript(record)
     assert len(record.outcome.steps) == len(scenario.steps)
+    if scenario.name == "failover":
+        passed = {f"  ✓ {number}. {step.title}" for number, step in enumerate(record.outcome.steps, 1)}
+        assert set(blocks("README.md", "text")[0].splitlines()) <= passed
     skipped = [step.title for step in record.outcome.steps if step.skipped]
     assert len(skipped) == (2 if scenario.name == "boundary" else 0), skipped
     for path in (f"{CORE}/pods", f"{CORE}/secrets", POLICIES):

@@ -63,37 +63,44 @@ def run_as(user, folder, script, files=None):
     return shell(f'"$ISOLATED" {become} bash -eo pipefail -c "$SCRIPT"', cwd=user.lab / folder, env=env)
 
 
-def walk_the_first_screen(user):
-    """Drill, fix the bug as the template says, drill, put the bug back, and drill once more, without git."""
-    shown = block("console", "fault drill").splitlines()
-    up, drill, down = (line.removeprefix("$ ") for line in shown if line.startswith("$ "))
+def transcript(marker):
+    """Return the commands of one of the README's transcripts, and the lines that it shows as their output."""
+    lines = block("console", marker).splitlines()
+    commands = [line.removeprefix("$ ") for line in lines if line.startswith("$ ")]
+    return commands, [line for line in lines if not line.startswith("$ ")]
+
+
+def walk_the_clusters(user):
+    commands, shown = transcript("two-clusters")
+    output = run_as(user, "clusters", "\n".join(["trap 'praxis-forge down' ERR", *commands]))
+    assert "\n".join(shown) in output
+    assert not (user.lab / "clusters/.forge").exists()
+
+
+def walk_the_drill(user):
+    """Drill, fix the bug as the template says, and drill again, without git."""
+    (init, drill, down), shown = transcript("fault drill")
     script = f"""
-        praxis-forge config init --template counter
+        {init}
         trap '{down}' EXIT
-        {up}
-        drill() {{ {drill} && echo exit 0 || echo exit $?; }}
+        drill() {{ {drill} "$@" && echo exit 0 || echo exit $?; }}
         drill
-        sed -i.with-bug '/To fix it, remove the next line/{{n;d}}' web.py
-        drill
-        mv web.py.with-bug web.py
-        drill
+        sed -i '/To fix it, remove the next line/{{n;d}}' web.py
+        drill --restart
     """
-    *outputs, _ = re.split(r"(?m)^exit (\d+)$", run_as(user, "counter", script))
-    assert outputs[1::2] == ["6", "0", "6"]
-    for output in (outputs[0], outputs[4]):
-        assert [line for line in shown if not line.startswith("$ ") and line not in output.splitlines()] == []
-
-
-def walk_the_lab(user):
-    script = "trap 'praxis-forge down' ERR\n" + block("sh", "praxis-forge plan")
-    assert "200 OK" in run_as(user, "demo", script, {"forge.yaml": block("yaml", "clusters:")})
-    assert [path.name for path in (user.lab / "demo").iterdir()] == ["forge.yaml"]
+    broken, first_code, _, second_code, _ = re.split(r"(?m)^exit (\d+)$", run_as(user, "counter", script))
+    assert (first_code, second_code) == ("6", "0")
+    assert [line for line in shown if line not in broken.splitlines()] == []
 
 
 def walk_the_fault_test(user):
-    """tests/forge/sweep/test_compose_shop.py sweeps the README's Compose project, which needs Docker."""
-    sweep = "trap 'praxis-forge down' EXIT\npraxis-forge fault sweep --url http://proxy/ kill:proxy --expect proxy --hold 1 --report report"
-    output = run_as(user, "failover", block("sh", "--template failover") + sweep)
+    script = """
+        praxis-forge config init --template failover
+        pytest
+        trap 'praxis-forge down' EXIT
+        praxis-forge fault sweep --url http://proxy/ kill:proxy --expect proxy --hold 1 --report report
+    """
+    output = run_as(user, "failover", script)
     assert "2 passed" in output
     assert "down until restored" in output
 
@@ -131,7 +138,7 @@ def test_the_readme(end):
         install(Path(home), *ENDS[end])
         path = f"{home}/venv/bin:{os.defpath}:/usr/sbin"
         user = User(Path(home), {"HOME": home, "PATH": path, "DOCKER_HOST": os.environ["DOCKER_HOST"]})
-        walk_the_first_screen(user)
-        walk_the_lab(user)
+        walk_the_clusters(user)
+        walk_the_drill(user)
         walk_the_fault_test(user)
         walk_the_gateway(user)

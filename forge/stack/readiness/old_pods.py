@@ -137,7 +137,7 @@ class StatefulRollout:
         return None
 
     def _has_settled(self) -> bool:
-        """Whether no pod is terminating, and the controller is not about to create all that are missing."""
+        """Return True if no pod is terminating and, in a Parallel StatefulSet, no pod is missing."""
         return not self._is_one_terminating and not (self.is_parallel and self._is_one_missing)
 
     def _works(self, pod: Object) -> bool:

@@ -8,7 +8,10 @@ from tests.forge.kit.command_tree import COMMANDS
 
 def test_each_command_is_listed_once(capsys):
     assert run(["--help"]) == 0
-    listed = re.findall(r"(?m)^  ([a-z]+)  +[A-Z]", capsys.readouterr().out)
+    text = capsys.readouterr().out
+    rows = re.findall(r"(?m)^  ([a-z]+(?:, [a-z]+)?)  +[A-Z]", text)
+    listed = [*", ".join(rows).split(", "), *re.findall(r"Alias:\s+`(\w+)", text)]
+    assert "up, apply" in rows
     assert sorted(listed) == sorted(
         name for name, command in COMMANDS[""].commands.items() if not command.hidden
     )

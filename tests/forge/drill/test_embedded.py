@@ -11,7 +11,6 @@ import pytest
 
 from tests.forge.kit.drilled import FINISHER, QUICK, STORE, SUBSCRIBER, WEB, WORKER, culprits, drill, pairs
 from tests.forge.kit.sweeps import embedded_lab
-from tests.kit.guides import blocks, read
 from tests.kit.ports import free_port
 
 pytestmark = pytest.mark.slow
@@ -163,9 +162,3 @@ def test_a_worker_that_quits_with_0_never_passes(tmp_path, fields, outcome):
     with embedded_lab(tmp_path / "lab", spec, on_own_port(files)) as forge:
         _, rows = drill(forge, "--command=true", check=6)
         assert rows["store"]["outcome"] == outcome
-
-
-@pytest.mark.parametrize("page", ["README.md", "docs/index.md"])
-def test_both_front_pages_show_the_counter_template(page):
-    assert blocks(page, "yaml")[0] == read("environments/counter/forge.yaml")
-    assert blocks(page, "console")[0] == blocks("README.md", "console")[0]

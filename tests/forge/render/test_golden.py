@@ -11,7 +11,7 @@ from tests.kit.eventually import eventually
 from tests.kit.guides import blocks
 from tests.kit.ports import free_port
 
-CLUSTERS = "README.md#bring-up-clusters"
+CLUSTERS = "docs/guides/forge/tutorial.md#start-two-clusters"
 
 
 def section(name, place):
@@ -23,8 +23,8 @@ def environ(tmp_path):
     return {"FORGE_RUNTIME": "embedded", "XDG_STATE_HOME": str(tmp_path / "xdg")}
 
 
-def test_the_readme_shows_the_real_status():
-    assert section("readme-healthy", "80 columns") in with_fixed_ages(blocks(CLUSTERS, "console")[0])
+def test_the_tutorial_shows_the_real_status():
+    assert section("tutorial-healthy", "80 columns") in with_fixed_ages(blocks(CLUSTERS, "text")[0])
 
 
 def test_a_healthy_grid_edge_fits_in_40_lines():
@@ -32,15 +32,15 @@ def test_a_healthy_grid_edge_fits_in_40_lines():
 
 
 @pytest.mark.slow
-def test_the_readmes_lab(tmp_path, environ):
+def test_the_tutorials_clusters(tmp_path, environ):
     port = str(free_port())
-    (tmp_path / "forge.yaml").write_text(blocks(CLUSTERS, "yaml")[0].replace("18090", port))
+    (tmp_path / "forge.yaml").write_text(blocks(CLUSTERS, "yaml")[0].replace("8080", port))
     forge = Forge(tmp_path, environ, 240)
     try:
         forge("up")
-        assert_status(forge, "readme-healthy", {port: "18090"})
+        assert_status(forge, "tutorial-healthy", {port: "8080"})
         forge("fault", "kill", "east/deployment/web")
-        assert_status(forge, "readme-broken", {port: "18090"})
+        assert_status(forge, "tutorial-broken", {port: "8080"})
         logs = forge("logs", "cluster/east", "east/deployment/web", "west/deployment/web", "forward/web")
         assert "Serving HTTP" in logs.stdout
         assert "forward/web has no log" in logs.stderr

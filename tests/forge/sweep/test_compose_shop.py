@@ -23,6 +23,9 @@ from tests.kit.repeats import some_of
 pytestmark = pytest.mark.docker
 
 SURVIVED = ("unaffected", "recovered")
+CONCLUSION = (
+    "The lab never recovered from kill:db.\nSingle points of failure (no failover within 5 s): balancer, db"
+)
 OUTAGES = {
     "pause:balancer": "down",
     "partition:balancer": "down",
@@ -95,7 +98,7 @@ def test_the_guides_fix_passes_the_drill(forge):
 
 
 @pytest.fixture(scope="module")
-def readmes_sweep(docker, environ, tmp_path_factory):
+def template_sweep(docker, environ, tmp_path_factory):
     """A function that returns the output and outcomes of a numbered run, and makes each run only once."""
 
     @cache
@@ -108,16 +111,16 @@ def readmes_sweep(docker, environ, tmp_path_factory):
 
 @pytest.mark.long
 @pytest.mark.parametrize("run", some_of(range(5)))
-def test_the_readmes_sweep(readmes_sweep, run):
-    output, outcomes = readmes_sweep(run)
+def test_the_templates_sweep(template_sweep, run):
+    output, outcomes = template_sweep(run)
     assert len(outcomes) == 15
     assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == OUTAGES
-    assert re.search("(?m)^The lab never.*\n.*", output)[0] in blocks("README.md", "text")[0]
+    assert CONCLUSION in output
 
 
 @pytest.mark.long
-def test_the_readmes_sweep_of_the_project_that_compose_runs(forge):
-    (commands,) = (block for block in blocks("README.md", "sh") if "praxis-forge attach" in block)
+def test_the_guides_sweep_of_the_project_that_compose_runs(forge):
+    commands = blocks("docs/guides/forge/attach.md", "sh")[0]
     up, attach, drilled, swept, detach = (shlex.split(line, comments=True) for line in commands.splitlines())
     compose = partial(subprocess.run, cwd=forge.folder, env=forge.environ, check=True)
     compose(up)
@@ -131,15 +134,15 @@ def test_the_readmes_sweep_of_the_project_that_compose_runs(forge):
         compose(["docker", "compose", "down", "-v", "-t0"])
     assert len(outcomes) == 15
     assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == OUTAGES
-    assert re.search("(?m)^The lab never.*\n.*", output)[0] in blocks("README.md", "text")[0]
+    assert CONCLUSION in output
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("service", SERVICES)
 @pytest.mark.parametrize("fault", FAULTS)
-def test_each_row_is_that_fault_alone_on_a_new_lab(readmes_sweep, forge, fault, service):
+def test_each_row_is_that_fault_alone_on_a_new_lab(template_sweep, forge, fault, service):
     row = f"{fault}:{service}"
-    _, outcomes = readmes_sweep(0)
+    _, outcomes = template_sweep(0)
     assert outcomes[row] == outcome_by_hand(forge, row, "balancer", warm_up_s=3, hold_s=5)
 
 

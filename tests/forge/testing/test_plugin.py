@@ -250,7 +250,6 @@ def test_a_lab_that_does_not_start_is_tried_once_reported_and_removed(forge, lab
 def test_the_guide_quotes_the_example(forge):
     example = (forge.folder / "test_failover.py").read_text()
     assert blocks("docs/guides/forge/failover-tests.md", "python")[0] in example
-    assert blocks("README.md", "python")[0] in example
 
 
 @pytest.mark.long

@@ -16,7 +16,7 @@ PAGE = "docs/guides/forge/tutorial.md"
 SERVER, TEST = blocks(PAGE, "python")
 PROCESSES, CLUSTERS = blocks(PAGE, "yaml")
 START, KILL, SWEEP, PASS, FAIL, REMOVE, TOUR_OF_CLUSTERS = blocks(PAGE, "sh")
-(SWEEP_OUTPUT,) = blocks(PAGE, "text")
+SWEEP_OUTPUT, _ = blocks(PAGE, "text")
 
 
 class Reader:
