@@ -16,7 +16,7 @@ from edge.config.problems import Path
 from edge.config.short_form import Fallback, Server, ShortForm
 from edge.config.short_upstreams import Plain, Sourced, Upstream
 from edge.config.spending import Billing, Spending
-from edge.config.vendors import find_listing, unknown_deployment, vendor_id
+from edge.config.vendors import find_listing, is_azure, unknown_deployment, vendor_id
 
 
 def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]:
@@ -66,7 +66,7 @@ def _why_unknown(short: ShortForm, server: Server, model: str) -> str:
     if not spending.needs_listing:
         return ""
     vendor = vendor_id(_api_url(server))
-    if (vendor == "azure" or url.query) and spending.listed_as is None:
+    if (is_azure(_api_url(server)) or url.query) and spending.listed_as is None:
         return unknown_deployment(_listed_names(server, model)[0])
     if server.spending is None and not vendor and (server.has_key or isinstance(server, Fallback)):
         return (

@@ -33,6 +33,8 @@ _BILL_WHOLE_STREAMS = {
     "Perplexity": r"api\.perplexity\.ai",
     "SambaNova": r"api\.sambanova\.ai",
 }
+# Azure's regional addresses and national clouds, which `genai-prices` does not list.
+_OTHER_AZURE_URL = re.compile(r"https?://[^/]+\.(api\.cognitive\.microsoft\.(com|us)|azure\.(us|cn))([:/]|$)")
 _WHOLE_STREAM_HOST = re.compile(rf"({'|'.join(_BILL_WHOLE_STREAMS.values())})(:[0-9]+)?")
 
 
@@ -62,6 +64,11 @@ def vendor_id(url: str | None) -> str:
     """Return the ID in `genai-prices` of the vendor at *url*, such as `openai`, or "" if it is unknown."""
     vendor = find_vendor(url) or find_vendor_by_alias(url)
     return "" if vendor is None else vendor.id
+
+
+def is_azure(url: str | None) -> bool:
+    """Return whether the API at *url* is Azure's, where requests name a deployment and not a model."""
+    return vendor_id(url) == "azure" or _OTHER_AZURE_URL.match(url or "") is not None
 
 
 def unknown_deployment(name: str) -> str:

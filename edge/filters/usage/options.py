@@ -12,7 +12,7 @@ from edge.config.problems import Path, did_you_mean
 from edge.config.spending import Billing, Budgets, Caps, Spending
 from edge.config.strict import StrictModel, rule
 from edge.config.values import Name
-from edge.config.vendors import find_listing, unknown_deployment, vendor_id
+from edge.config.vendors import find_listing, is_azure, unknown_deployment, vendor_id
 from edge.filters.context import FilterConfigError
 from edge.money.prices.price_list import PriceList, UnknownPrice, find_prices
 from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Tariff, TenantBudgets, upstream_name
@@ -83,7 +83,7 @@ class Options(StrictModel):
         by tenant with a `default`. Null in that mapping is unlimited.
     spend_path: the path at which a GET tells the client its tenant's spend and budgets.
     free_clusters: `external` clusters that are free. A tenant with a budget gets no other without a price.
-    priced_only: record only the requests that have a price, which spares a provider gateway's CPU.
+    priced_only: skip the requests that have neither a price nor a quota, which spares CPU.
     provider_caps: false declares that `file` does not last, or that other gateways serve the same backends
         without a `store`. A provider gateway then refuses the backends whose InferenceProvider has a cap.
     allow_background: accept `background: true` at a paid API or a priced server. Such a response
@@ -169,10 +169,28 @@ def read_tariffs(
             # Cohere bills search units, and reports no tokens.
             prices_reranking=vendor != "cohere" or find_listing(url, names or [each.model]) is not None,
         )
-        if vendor == "azure" and tariff.has_cap and each.spending.needs_listing and not names:
+        if tariff.has_cap and each.spending.needs_listing and not names and is_azure(url):
             raise FilterConfigError(unknown_deployment(each.model), *path)
         tariffs[each.cluster, each.model] = tariff
+    _check_paid_deployments(options, tariffs, clusters or {})
     return tariffs
+
+
+def _check_paid_deployments(
+    options: Options, tariffs: Mapping[tuple[str, str], Tariff], clusters: Mapping[str, Cluster]
+) -> None:
+    """Raise FilterConfigError if a limit would price an Azure deployment by its name in `paid`."""
+    described = {each.cluster for each in options.upstreams}
+    others = [cluster for name, cluster in clusters.items() if name not in described]
+    for model, spending in options.paid.items():
+        is_priced_by_name = spending.needs_listing and spending.listed_as is None
+        is_limited = tariffs[ANY_EXTERNAL, model].has_cap
+        if is_priced_by_name and is_limited and any(is_azure(_url_of(cluster)) for cluster in others):
+            why = (
+                "may be an Azure deployment, whose name may be another model's. A limit needs its price: add "
+                f"`listed_as: {model}`, with the name of the deployed model if that is not {model}"
+            )
+            raise FilterConfigError(why, "paid", model)
 
 
 def _url_of(cluster: Cluster | None) -> str | None:

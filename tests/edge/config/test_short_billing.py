@@ -85,6 +85,21 @@ def test_a_budget_needs_no_guess(role, server, line):
     assert line in error
 
 
+@pytest.mark.parametrize(
+    ("host", "is_azure"),
+    [
+        ("eastus.api.cognitive.microsoft.com", True),
+        ("team.openai.azure.us", True),
+        ("team.openai.azure.cn", True),
+        ("api.groq.com", False),
+        ("llm.azure.us.example.com", False),
+    ],
+)
+def test_azure_has_addresses_that_the_price_list_lacks(host, is_azure):
+    server = OPENAI | {"url": f"https://{host}/openai/v1", "spending": {"usd_per_day": 5}}
+    assert bool(read(server)[1]) == is_azure
+
+
 def test_a_cap_at_azure_needs_the_deployed_model():
     assert read(AZURE_V1 | {"spending": {"usd_per_day": 5}})[1]
     assert read(AZURE_V1 | {"spending": {"account": "a"}}, accounts={"a": {"usd_per_day": 5}})[1]
