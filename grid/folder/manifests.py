@@ -19,6 +19,7 @@ from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, SECRET, D
 from grid.seal.chain import authorities
 
 _MAX_VALUES: Final = 200_000
+_CAPS: Final = ("usdPerDay", "usdPerMonth")
 
 Location = tuple[int | str, ...]
 _Name = Annotated[str, Field(pattern=NAME_PATTERN)]
@@ -122,7 +123,7 @@ def _problems(node: yaml.Node, document: Any) -> Iterator[tuple[int, str]]:
 def _ambiguities(node: yaml.Node) -> Iterator[tuple[int, str]]:
     """Yield the line and message for each thing that a YAML parser would silently change.
 
-    Examples are a repeated key, and text that looks like a date.
+    Examples are a repeated key, an empty spending cap, and text that looks like a date.
     """
     if isinstance(node, yaml.MappingNode):
         seen = set()
@@ -132,6 +133,9 @@ def _ambiguities(node: yaml.Node) -> Iterator[tuple[int, str]]:
             seen.add(key.value)
             if key.tag.rpartition(":")[2] not in {"str", "merge"}:
                 yield key.start_mark.line + 1, "put this key in quotes"
+            if key.value in _CAPS and value.value == "":
+                why = f"{key.value} is empty: write `{key.value}: 100`, or `{key.value}: null` for no limit"
+                yield key.start_mark.line + 1, why
             yield from _ambiguities(value)
     elif isinstance(node, yaml.SequenceNode):
         for item in node.value:

@@ -77,7 +77,9 @@ def why_not_shared(
                 return (
                     f"offered only to {capacity.site}, whose edge caps {cap.model} for itself. To share it "
                     f"under one cap, add `spending: {cap.spending}` to the InferenceProvider "
-                    f"{capacity.provider}"
+                    f"{capacity.provider}. That cap counts from 0, so after its first request, carry over "
+                    f"this month's spend with `praxis-edge reprice TODAY {cap.model} --usd TOTAL` at the "
+                    "provider gateway"
                 )
     if None not in reports or provider.status is None:
         return ""

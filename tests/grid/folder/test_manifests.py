@@ -15,6 +15,7 @@ SITE = HEAD.format("GridSite") + "  gridNetworkRef: net\n"
 NETWORK = HEAD.format("GridNetwork")
 PROVIDER = HEAD.format("InferenceProvider")
 PROVIDER += "  gridNetworkRef: net\n  providerKind: vllm\n  backendKind: local\n  endpoint: http://a\n"
+PRICES = "  spending:\n    inputPrice: 1\n    outputPrice: 2\n"
 SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\n"
 BROKEN_RULES = [
     SITE + "  egress: {address: 'a:1'}\n  gatewayEndpoint: {address: 'b:1'}\n",
@@ -47,6 +48,7 @@ def problems(text):
         ),
         pytest.param(SITE + "---\n" + SITE + "  x: 1\n", "12: spec.x: unknown", id="in a later document"),
         pytest.param(SITE + "  region: eu\n  region: us\n", "7: region is set twice", id="repeated"),
+        pytest.param(PROVIDER + PRICES + "    usdPerDay:\n", "12: usdPerDay is empty", id="an empty cap"),
         pytest.param(SITE + "  region: no\n", "6: spec.region: Input should be a valid str", id="Norway"),
         pytest.param(SITE + "  region: 2027-01-01\n", "6: put this value in quotes", id="a date"),
         pytest.param(SITE + "  [a]: b\n", "6: not valid YAML", id="a list as a key"),
@@ -64,6 +66,11 @@ def problems(text):
 )
 def test_a_fault_is_named_with_its_line(text, start):
     assert problems(text)[0].startswith(f"f.yaml:{start}")
+
+
+@pytest.mark.parametrize("cap", ["null", "0", "300"])
+def test_a_cap_may_be_an_explicit_null(cap):
+    assert parse_manifests("f.yaml", f"{PROVIDER}{PRICES}    usdPerMonth: {cap}\n".encode(), "grid-system")
 
 
 def test_every_rule_of_the_crds_is_checked():
