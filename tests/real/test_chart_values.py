@@ -356,3 +356,28 @@ def test_a_provider_gateway_keeps_caps_only_in_one_lasting_count(values, keeps_c
     }
     usage = filters.get("usage", {})
     assert ("file" in usage and usage.get("provider_caps", True)) == keeps_caps
+
+
+@pytest.mark.parametrize("profile", ["edge", "consumer"])
+@pytest.mark.parametrize(
+    ("file", "is_refused"),
+    [({}, True), ({"file": "/var/lib/praxis/usage.db"}, True), ({"file": "/tmp/u.db"}, False)],
+)
+def test_a_limit_in_usd_needs_a_volume(profile, file, is_refused):
+    values = {"site": "a", "profile": profile, "replicas": 1, "filters": [CAPPED | file]}
+    if is_refused:
+        with pytest.raises(ValueError, match="set `persistence: "):
+            rendered("edge", values)
+    else:
+        assert of_kind(rendered("edge", values), "Deployment")
+
+
+@pytest.mark.parametrize(
+    ("filters", "options"),
+    [([], {"priced_only": True}), ([{"filter": "usage", "wait_secs": 5}], {"wait_secs": 5})],
+)
+def test_a_consumer_meters_the_requests_that_have_a_price(filters, options):
+    objects = rendered("edge", {"site": "a", "profile": "consumer", "filters": filters})
+    text = of_kind(objects, "ConfigMap")["data"]["praxis.yaml"]
+    *_, route, usage, _, _ = read("praxis.yaml", text).value["filter_chains"][0]["filters"]
+    assert (route["filter"], usage) == ("grid_route", {"filter": "usage", **options})

@@ -213,6 +213,19 @@ def test_a_sites_values_add_to_the_charts_own(tmp_path):
         assert "runAsUser" not in objects["Deployment", name]["spec"]["template"]["spec"]["securityContext"]
 
 
+def test_a_providers_prices_are_enough_for_a_budget(tmp_path):
+    admin(tmp_path, "init east")
+    provider = {
+        "providerKind": "vllm",
+        "backendKind": "local",
+        "endpoint": "http://a",
+        "models": [{"name": "m"}],
+    }
+    provider["spending"] = {"inputPrice": 1, "outputPrice": 1}
+    objects = render(tmp_path, "east", {"gridNetwork": BUDGET, "inferenceProviders": {"m": provider}})
+    assert objects["GridNetwork", "production"]["spec"]["budgetPolicy"]["mode"] == "enforce"
+
+
 @pytest.mark.parametrize(
     ("values", "message"),
     [

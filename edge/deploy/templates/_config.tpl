@@ -121,6 +121,8 @@ filter_chains:
         provider_id: {{ include "gateway.name" . | quote }}
         topology_paths: {{ toJson $inference.paths }}
       {{- else }}
+      {{- /* A consumer needs the prices in the providers' `spending`, and spares other requests the metering. */}}
+      {{- if not $usage }}{{ $usage = dict "filter" "usage" "priced_only" true }}{{ end }}
       - filter: grid_route
         overlay_file: /etc/grid/grid-config.json
         expected_overlay_scope:
@@ -142,6 +144,9 @@ filter_chains:
       {{- with $usage }}
       {{- if and (include "gateway.limitsUsd" .) (not (include "gateway.countsTogether" $)) }}
       {{- fail "each pod would spend the whole of a limit in USD in the usage filter: set `replicas: 1` without autoscaling, or `config: {store: {url: redis://HOST:6379/0}}`" }}
+      {{- end }}
+      {{- if and (include "gateway.limitsUsd" .) (not (hasPrefix "/tmp/" (toString .file))) (not ($.Values.persistence).enabled) }}
+      {{- fail "a new pod would forget what was spent under the limit in USD in the usage filter: set `persistence: {enabled: true}`" }}
       {{- end }}
       {{- if ($.Values.persistence).enabled }}{{ $_ := merge . (dict "file" "/var/lib/praxis/usage.db") }}{{ end }}
       {{- if and $edge ($.Values.persistence).enabled (not (hasKey . "spend_path")) }}{{ $_ := set . "spend_path" "/v1/spend" }}{{ end }}

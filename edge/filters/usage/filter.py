@@ -137,10 +137,10 @@ class Usage(_FilterMetadata):
         return has_lasting_file and (cluster, model) in self.declared
 
     def needs_books(self) -> bool:
-        """Return whether the options have a price above 0 or a limit, so that lost usage would lose money."""
+        """Return whether there is a price above 0 or a limit, so that lost usage would lose money."""
         if self._budgets.are_set:
             return True
-        for tariff in self.tariffs.values():
+        for tariff in self.all_tariffs():
             if tariff.has_cap or is_free_by_tariff(tariff, (), self.wall()) is False:
                 return True
         return False
@@ -179,9 +179,9 @@ class Usage(_FilterMetadata):
         if not runs_model(exchange.request, exchange.model):
             return None
         tariff = self.tariff_for(exchange)
-        if tariff is None and self.options.priced_only:
+        meter = exchange.usage  # from a quota, which may have prices, or from an earlier attempt
+        if tariff is None and meter is None and self.options.priced_only:
             return None
-        meter = exchange.usage
         if not isinstance(meter, TokenMeter):
             meter = TokenMeter(exchange.request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS, keeps_decoded=True)
             exchange.usage = meter

@@ -3,7 +3,7 @@
 {{- $namespace := .Release.Namespace }}
 
 {{- $hasBudget := has (.Values.gridNetwork.budgetPolicy).mode (list "report" "enforce") }}
-{{- $hasPrices := false }}
+{{- $hasPrices := toJson .Values.inferenceProviders | regexMatch `"spending":` }}
 {{- $refs := list }}
 {{- range $gateway, $profile := dict "edge" "external" "consumer" "workload" }}
 {{- if get $.Values.gateways $gateway }}
@@ -23,7 +23,7 @@
 {{- end }}
 {{- end }}
 {{- if and $hasBudget $refs (not $hasPrices) }}
-{{- fail "gridNetwork.budgetPolicy needs a quota filter with prices in edge.filters or consumer.filters" }}
+{{- fail "gridNetwork.budgetPolicy needs prices: `spending` in inferenceProviders, or a quota filter with prices in edge.filters or consumer.filters" }}
 {{- end }}
 
 {{- range $given := .Values.gridNetwork.gatewayRefs }}

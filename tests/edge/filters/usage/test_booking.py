@@ -102,8 +102,19 @@ def test_a_client_that_leaves_during_the_transaction_pays_nothing(gateway, budge
     assert gateway.usd() == usd
 
 
-def test_a_failover_to_an_own_server_leaves_nothing_of_the_paid_attempt(gateway):
-    gateway.load(PRICES | {"read_after_hang_up": True}, **BUDGET)
+@pytest.mark.parametrize("has_quota", [False, True])
+def test_priced_only_skips_a_request_that_nothing_prices(gateway, has_quota):
+    quota = gateway.harness.build(Quota, prices={"chat": {"input": 10_000}})
+    gateway.load(priced_only=True, before=[quota] * has_quota)
+    call = gateway.ask(**OWN)
+    assert call.exchange.outlives_client == has_quota
+    call.receive(DOLLAR).end()
+    assert (len(gateway.books()), gateway.usd()) == ((1, 2) if has_quota else (0, 0))
+
+
+@pytest.mark.parametrize("priced_only", [False, True])
+def test_a_failover_to_an_own_server_leaves_nothing_of_the_paid_attempt(gateway, priced_only):
+    gateway.load(PRICES | {"read_after_hang_up": True}, priced_only=priced_only, **BUDGET)
     call = gateway.ask(STREAM)
     call.exchange.cluster = "west"
     call.exchange.on_body()

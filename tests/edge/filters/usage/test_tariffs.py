@@ -1,0 +1,56 @@
+"""Where the `usage` filter takes its prices from, and what they oblige it to."""
+
+import time
+
+import pytest
+
+from edge.filters.usage.filter import Usage
+from edge.filters.usage.journal import Journal
+from edge.filters.usage.options import Options
+from edge.main import main
+from grid.contract.spending import BackendSpending, Prices
+from grid.contract.topology import Upstream
+
+
+@pytest.mark.parametrize(
+    ("price", "spending", "needs_books"),
+    [(1, None, True), (0, BackendSpending("east/vendor", usd_per_day=5), True), (0, None, False)],
+)
+def test_a_providers_prices_need_a_writable_usage_file(price, spending, needs_books):
+    prices = (Prices("chat", price, price),)
+    backend = Upstream("vendor", "127.0.0.1:1", "plaintext", prices=prices, spending=spending)
+    assert Usage(Options(), Journal(None), time.time, {}, [backend]).needs_books() == needs_books
+
+
+FULL_FORM = """
+listeners: [{name: main, address: "127.0.0.1:4000", filter_chains: [main]}]
+filter_chains:
+  - name: main
+    filters:
+      - {filter: json_body_field, field: model, header: X-Model}
+      - {filter: grid_route, local_site: s, candidates: [{name: gpt-4, site: s, cluster: api, external: true}]}
+      - {filter: usage, file: usage.db, OPTIONS}
+      - {filter: load_balancer}
+clusters: [{name: api, endpoints: ["127.0.0.1:1"], tls: {sni: HOST}}]
+"""
+AZURE = "team.openai.azure.com"
+CAPPED = "paid: {gpt-4: {usd_per_day: 5}}"
+
+
+@pytest.mark.parametrize(
+    ("host", "options", "code"),
+    [
+        (AZURE, CAPPED, 1),
+        (AZURE, "paid: {gpt-4: {}}, usd_per_day: 5", 1),
+        (AZURE, "paid: {gpt-4: {}}", 0),
+        (AZURE, "paid: {gpt-4: {usd_per_day: 5, listed_as: gpt-4o}}", 0),
+        (AZURE, "paid: {gpt-4: {usd_per_day: 5, input_price: 1, output_price: 1}}", 0),
+        (AZURE, CAPPED + ", upstreams: [{cluster: api, model: gpt-4, spending: {listed_as: gpt-4o}}]", 0),
+        ("api.openai.com", CAPPED, 0),
+    ],
+)
+def test_a_limit_does_not_price_an_azure_deployment_by_its_name_in_paid(tmp_path, capfd, host, options, code):
+    file = tmp_path / "praxis.yaml"
+    file.write_text(FULL_FORM.replace("OPTIONS", options).replace("HOST", host))
+    assert main(["-t", "-c", str(file)]) == code
+    assert ("add `listed_as: gpt-4`" in capfd.readouterr().err) == bool(code)
