@@ -102,7 +102,7 @@ async def ask(port, model, streams, patience_s):
             await asyncio.sleep(patience_s)
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in (1, 2, 3))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in (1, 2, 3, 8))])
 @in_virtual_time
 async def test_the_books_follow_the_bill_and_the_cap_holds(tmp_path, seed):
     chance = random.Random(seed)
@@ -129,7 +129,7 @@ async def test_the_books_follow_the_bill_and_the_cap_holds(tmp_path, seed):
                 copy_books(folder, tmp_path / str(run))
             await asyncio.gather(*clients)
             folder = tmp_path / str(run)
-    books = {key.model: row.usd for key, row in read_totals(folder / "usage.db").items()}
+    books = {key.model: round(row.usd, 6) for key, row in read_totals(folder / "usage.db").items()}
     for name, vendor in vendors.items():
         assert 0.9 * vendor.usd(with_cut_off=False) <= books[name] <= 1.1 * vendor.usd(with_cut_off=True), (
             name
