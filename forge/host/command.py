@@ -212,13 +212,14 @@ def run(
     cancel: Cancel,
     *,
     keep: int | None = _KEPT_LINES,
+    stdin: IO[bytes] | int = subprocess.DEVNULL,
 ) -> CommandResult:
     """Run a command until it exits or is cancelled, passing each non-empty output line to *on_line*.
 
     keep: how many of the last lines the result has; None for all.
     """
     tail: deque[str] = deque(maxlen=keep)
-    with start(argv, env, cwd) as running:
+    with start(argv, env, cwd, stdin=stdin) as running:
         for _, line in running.lines(cancel):
             if text := line.decode("utf-8", "replace").rstrip():
                 tail.append(text)

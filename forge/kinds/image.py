@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from forge.errors import OperationFailed
 from forge.plan.build_context.ignore import DockerIgnore
+from forge.plan.build_context.state_folders import ignore_files, without_state
 from forge.plan.fingerprint import LENGTH, fingerprint, keyed_hash
 from forge.plan.images.platforms import platform_of
 from forge.plan.interfaces.files import Files
@@ -44,7 +45,6 @@ if TYPE_CHECKING:
 KIND: Final = "image"
 _OLDER_IMAGE_HINT = "to use the older image, pass --no-build to `up`, `run` or `test`"
 _SAVED_LOGS = "lab-logs"
-_TYPICAL_PRIVATE_FILES = ("secrets/_captures.json", "runtime/certs/server/tls.key")
 _DEFAULT_FILES = ("Containerfile", "Dockerfile")
 _BUILD_FILES = (*_DEFAULT_FILES, ".dockerignore")
 
@@ -118,15 +118,21 @@ def _recipe(reference: str, build: Build, context: PlanContext) -> BuildRecipe:
         ),
         secrets=tuple(_credential(one.id, one.file, one.value, context) for one in build.secrets),
         ssh=tuple(_credential(one.id, one.path, None, context) for one in build.ssh),
+        state_dir=context.state_dir,
     )
     if context.files is None:
         return recipe
     rules = tuple(map(_live_rule, build.live_update))
-    digest, mapped, others = _hash_files(build, rules, context.files)
+    is_podman = context.runtime == "podman"
     build_file = _build_file(build, context.files)
+    copied = [one.source for one in build_file.copies]
+    ignored = _ignored(build, copied, context.files, is_podman=is_podman)
+    digest, mapped, others = _hash_files(build, rules, ignored, context.files)
     parents = tuple(parent for parent in _parents(build, build_file) if qualify(parent) != qualify(reference))
     for folder in sorted(build.context_folders.values()):
-        folder_digest, _, found = _hash_files(Build(context=folder), (), context.files)
+        additional = Build(context=folder)
+        ignored = _ignored(additional, (), context.files, is_podman=is_podman, is_additional=True)
+        folder_digest, _, found = _hash_files(additional, (), ignored, context.files)
         digest = hashlib.sha256(f"{digest}{folder_digest}".encode()).hexdigest()[:LENGTH]
         prefix = posixpath.relpath(context.files.path(folder), context.files.path(build.context))
         others |= {posixpath.normpath(f"{prefix}/{path}"): inner for path, inner in found.items()}
@@ -168,11 +174,15 @@ def _build_file(build: Build, files: Files) -> BuildFile:
     with IMPORT_LOCK:
         from forge.plan.build_context.build_file import BuildFile, read_build_file
 
+    path = _build_file_path(build, files)
+    if path is None:
+        return BuildFile()
+    return read_build_file(files.read(path).decode("utf-8", "replace"), build.args, build.target)
+
+
+def _build_file_path(build: Build, files: Files) -> str | None:
     defaults = [posixpath.join(build.context, name) for name in _DEFAULT_FILES]
-    for path in [build.file] if build.file else defaults:
-        if files.exists(path):
-            return read_build_file(files.read(path).decode("utf-8", "replace"), build.args, build.target)
-    return BuildFile()
+    return next(filter(files.exists, [build.file] if build.file else defaults), None)
 
 
 def _live_rule(rule: LiveUpdateRule) -> LiveRule:
@@ -195,18 +205,13 @@ def _path(path: str, context: PlanContext) -> str:
 
 
 def _hash_files(
-    build: Build, rules: tuple[LiveRule, ...], files: Files
+    build: Build, rules: tuple[LiveRule, ...], ignored: DockerIgnore, files: Files
 ) -> tuple[str, dict[str, str], dict[str, str]]:
     """Hash a build context, and return a combined hash and two mappings from path to digest.
 
     The first mapping has the files that a live-update rule covers, and the second has the others. Only the
     others enter the combined hash.
     """
-    # Two folders of Forge's own may lie in the build context, and both are left out of the hash. The state
-    # changes with every run, so the image would never be up to date. The logs that a failed `test` saves
-    # would make the next run rebuild the image and replace its services.
-    logs = _in_context(build, files, [files.unwatched().path(".") / _SAVED_LOGS])
-    ignored = _also_excluding([*_state_paths(build, files), *logs], _ignored(build, files))
     found = hashlib.sha256()
     mapped = {}
     others = {}
@@ -223,19 +228,6 @@ def _hash_files(
     return found.hexdigest()[:LENGTH], mapped, others
 
 
-def _also_excluding(folders: Sequence[str], given: DockerIgnore) -> DockerIgnore:
-    """Return the .dockerignore rules *given*, with Forge's own *folders* excluded too.
-
-    A given rule that names a path inside such a folder takes precedence, such as
-    `!.forge/runtime/certs/ca/ca.crt` for a certificate that the build copies. A general rule, such as
-    `!**/*.json`, does not bring the folder's files back.
-    """
-    named = tuple(
-        rule for rule in given.rules if f"{rule[0]}/".startswith(tuple(f"{one}/" for one in folders))
-    )
-    return DockerIgnore(named + DockerIgnore.parse("\n".join(folders)).rules + given.rules)
-
-
 def _short_hash(digest: str, key: bytes) -> str:
     """Return a short keyed hash of a file's digest.
 
@@ -246,40 +238,26 @@ def _short_hash(digest: str, key: bytes) -> str:
     ).hexdigest()
 
 
-def _state_paths(build: Build, files: Files) -> list[str]:
-    """Return the lab's state directories that lie in the build context, relative to it."""
-    unwatched = files.unwatched()
-    return _in_context(build, files, [unwatched.path(".forge"), unwatched.path(".") / ".forge"])
-
-
 def _in_context(build: Build, files: Files, folders: Sequence[Path]) -> list[str]:
     context = files.unwatched().path(build.context)
     paths = [posixpath.relpath(folder, context) for folder in folders]
     return [path for path in paths if path.split("/")[0] not in (".", "..")]
 
 
-def sends_state(build: Build, files: Files) -> bool:
-    """Whether a build context includes the lab's state directory, which holds private keys.
+def _ignored(
+    build: Build, copied: Sequence[str], files: Files, *, is_podman: bool, is_additional: bool = False
+) -> DockerIgnore:
+    """Return the rules for the files of a context that are no input of its build.
 
-    That is so if the directory lies in the context and .dockerignore does not exclude it. The build could
-    then copy the keys into the image.
+    Besides the user's, they exclude state directories, which no build gets, and the logs that a failed `test`
+    saves, which would make the next run rebuild the image and replace its services.
     """
-    for one in (build, *(Build(context=folder) for folder in build.context_folders.values())):
-        ignored = _ignored(one, files)
-        for folder in _state_paths(one, files)[:1]:
-            # An allow-list such as `*` and `!**/*.json` excludes the directory, but not all its files.
-            paths = (folder, *(f"{folder}/{name}" for name in _TYPICAL_PRIVATE_FILES))
-            if not all(map(ignored.excludes, paths)):
-                return True
-    return False
-
-
-def _ignored(build: Build, files: Files) -> DockerIgnore:
-    beside = [] if build.file is None else [f"{build.file}.dockerignore"]
-    for path in (*beside, posixpath.join(build.context, ".dockerignore")):
-        if files.exists(path):
-            return DockerIgnore.parse(files.read(path).decode("utf-8", "replace"))
-    return DockerIgnore.parse("")
+    build_file = None if is_additional else _build_file_path(build, files)
+    path = next(filter(files.exists, ignore_files(build.context, build_file, is_podman=is_podman)), None)
+    given = "" if path is None else files.read(path).decode("utf-8", "replace")
+    unwatched = files.unwatched()
+    own = _in_context(build, files, [unwatched.path(".forge"), unwatched.path(".") / _SAVED_LOGS])
+    return DockerIgnore.parse(without_state(given, copied, own))
 
 
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:

@@ -9,7 +9,6 @@ from threading import Event
 from pydantic.alias_generators import to_camel
 
 from forge.errors import OperationFailed, UsageError
-from forge.kinds.image import sends_state
 from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -46,7 +45,6 @@ def preflight(
         return
     if traits_of(plan.runtime).runs_images:
         yield from _changed_users(plan)
-        yield from _state_in_builds(spec, verbs, adapters)
     yield from lint_steps(spec, adapters.files, verbs)
     steps = [
         d.resource for key, d in plan.desired.items() if key in verbs and isinstance(d.resource, StepResource)
@@ -84,19 +82,6 @@ def _changed_users(plan: Plan) -> Iterator[str]:
             f"{', '.join(names)} will run as your user ({user}) instead of the image's, because of a "
             "writable or private mount; to choose, set `user`, or mount readable files with :ro"
         )
-
-
-def _state_in_builds(spec: Environment, verbs: Mapping[Key, Verb], adapters: LabAdapters) -> Iterator[str]:
-    names = []
-    for image in spec.spec.images:
-        if image.build is None or Key("image", image.name) not in verbs:
-            continue
-        if sends_state(image.build, adapters.files.within(spec.spec.root)):
-            names.append(image.name)
-    if len(names) == 1:
-        yield f"the build of {names[0]} can copy the lab's keys; add .forge to its .dockerignore"
-    elif names:
-        yield f"the builds of {', '.join(names)} can copy the lab's keys; add .forge to their .dockerignore"
 
 
 def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:

@@ -17,6 +17,7 @@ from forge.host import command
 from forge.host.command import CommandResult
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.errors import redact
+from forge.host.images.build_context import Builder, build_input
 from forge.host.images.build_flags import build_flags
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import BuildRecipe, ImageResource, Secret
@@ -34,16 +35,19 @@ def build_image(engine: Engine, image: ImageResource, progress: Progress, cancel
     if recipe is None:
         raise ValueError(f"image {reference} has no build recipe")
     _require_client(engine)
-    argv = engine.argv("build", "--tag", reference, "--file", str(containerfile(reference, recipe)))
+    dockerfile = containerfile(reference, recipe)
+    argv = engine.argv("build", "--tag", reference)
     env = {**engine.client_environ(), **{name: value.reveal() for name, value in recipe.args.items()}}
     flags = build_flags(reference, recipe)
     argv += flags.argv
     env |= flags.env
     masked = [*recipe.args.values(), *flags.masked]
     if engine.is_podman:
+        builder = Builder.PODMAN
         argv += ["--tag", qualify(reference)]  # Podman files a short name under localhost/; kind does not
     else:
         uses_buildkit = has_buildx(engine)
+        builder = Builder.BUILDKIT if uses_buildkit else Builder.LEGACY
         if flags.argv and not uses_buildkit:
             raise _needs_buildx(reference)
         env["DOCKER_BUILDKIT"] = "1" if uses_buildkit else "0"
@@ -57,9 +61,13 @@ def build_image(engine: Engine, image: ImageResource, progress: Progress, cancel
     argv += ["--platform", image.platform] if image.platform else []
     argv += ["--no-cache"] if recipe.no_cache else []
     report = step_reporter(progress)
-    result = command.run(
-        [*argv, recipe.context], env, None, lambda line: report(redact(line, masked)), cancel
-    )
+    with (
+        build_input(reference, recipe, dockerfile, builder, cancel) as given,
+        given.stdin.open("rb") as stdin,
+    ):
+        result = command.run(
+            [*argv, *given.argv], env, None, lambda line: report(redact(line, masked)), cancel, stdin=stdin
+        )
     if result.code is None:
         raise Interrupted("FG0720", f"the build of image {reference!r} was interrupted", signal_number=2)
     if result.code:

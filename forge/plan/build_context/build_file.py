@@ -23,10 +23,13 @@ class BuildFile:
 
     Attributes:
         parents: The images of FROM, `COPY --from` and `RUN --mount=from`.
+        copies_from: The origin and source path of each `COPY --from`. The origin may be an additional
+            context. A FROM counts as a copy of the path "", which is all of its origin.
     """
 
     parents: tuple[str, ...] = ()
     copies: tuple[ContextCopy, ...] = ()
+    copies_from: tuple[tuple[str, str], ...] = ()
 
 
 def read_build_file(text: str, args: Mapping[str, str], target: str | None) -> BuildFile:
@@ -54,8 +57,10 @@ class _Stage:
     variables: dict[str, str] = field(default_factory=dict)
     parents: set[str] = field(default_factory=set)
     copies: dict[tuple[int, str], set[RunCommand]] = field(default_factory=dict)
+    copies_from: set[tuple[str, str]] = field(default_factory=set)
 
     def include(self, other: _Stage) -> None:
+        self.copies_from |= other.copies_from
         self.parents |= other.parents
         for copy, runs in other.copies.items():
             self.copies.setdefault(copy, set()).update(runs)
@@ -91,13 +96,14 @@ class _Stages:
     def inputs_of(self, target: str | None) -> BuildFile:
         stage = self._stage if target is None else self._by_name[target.lower()]
         copies = [ContextCopy(source, tuple(sorted(runs))) for (_, source), runs in stage.copies.items()]
-        return BuildFile(tuple(sorted(stage.parents)), tuple(copies))
+        return BuildFile(tuple(sorted(stage.parents)), tuple(copies), tuple(sorted(stage.copies_from)))
 
     def _from(self, instruction: DockerfileInstruction) -> None:
         # Variables in a FROM line are expanded only with the ARGs that come before the first stage.
         self._stage = self._preamble
-        base = self._stage_or_image(self._expand(instruction.args[0]))
-        self._stage = _Stage(dict(base.variables))
+        origin = self._expand(instruction.args[0])
+        base = self._stage_or_image(origin)
+        self._stage = _Stage(dict(base.variables), copies_from={(origin, "")})
         self._stage.include(base)
         for name in (str(self._count), *instruction.args[2:]):
             self._by_name[name.lower()] = self._stage
@@ -123,9 +129,11 @@ class _Stages:
         origin = self._options(instruction.flags).get("--from")
         if origin:
             self._stage.include(self._stage_or_image(origin))
-            return
-        for source in instruction.args[:-1]:
-            self._add_source(instruction, self._expand(source))
+        for source in map(self._expand, instruction.args[:-1]):
+            if origin:
+                self._stage.copies_from.add((origin, _relative(source)))
+            else:
+                self._add_source(instruction, source)
 
     def _run(self, instruction: DockerfileInstruction) -> None:
         for flag in instruction.flags:
@@ -142,7 +150,7 @@ class _Stages:
             runs.add(command)
 
     def _add_source(self, instruction: DockerfileInstruction, source: str) -> None:
-        self._stage.copies[instruction.start_line, posixpath.normpath(f"/{source}").lstrip("/")] = set()
+        self._stage.copies[instruction.start_line, _relative(source)] = set()
 
     def _stage_or_image(self, name: str) -> _Stage:
         if name.lower() in self._by_name:
@@ -157,3 +165,7 @@ class _Stages:
 
     def _expand(self, word: str) -> str:
         return ShellLex(self._escape, env=self._stage.variables, skip_unset_env=False).process_word(word)
+
+
+def _relative(source: str) -> str:
+    return posixpath.normpath(f"/{source}").lstrip("/")

@@ -88,6 +88,7 @@ class BuildRecipe:
         contexts: The name of each additional context, and its source as `--build-context` spells it.
         secrets, ssh: The secrets and SSH keys that the build may mount. As with the builder's cache, changing
         them causes no rebuild.
+        state_dir: The lab's state directory, which the build must not copy.
     """
 
     context: str
@@ -102,6 +103,7 @@ class BuildRecipe:
     contexts: tuple[tuple[str, str], ...] = field(default=(), metadata=HASHED_IF_SET)
     secrets: tuple[BuildCredential, ...] = field(default=(), metadata=NOT_HASHED)
     ssh: tuple[BuildCredential, ...] = field(default=(), metadata=NOT_HASHED)
+    state_dir: str | None = field(default=None, repr=False, metadata=NOT_HASHED)
 
 
 @dataclass(frozen=True, slots=True)

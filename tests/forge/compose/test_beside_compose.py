@@ -89,7 +89,6 @@ def test_containers_and_programs_see_what_they_see_under_compose(lab):
         assert seen == expected[service], service
     assert "10.247.0.2" in lab.shell("web", " || ".join(["nslookup -type=a linked."] * 5))
     assert httpx.get(f"http://{lab('service', 'port', 'web').stdout.strip()}/hostname").text == "web\n"
-    assert "add .forge to its .dockerignore" in started.stderr
     assert lab.is_settled()
     lab.env = {**lab.env, "DB_PASSWORD": f"{PASSWORD}-new"}
     planned = lab("plan").stdout

@@ -228,25 +228,22 @@ class TestImage:
         assert (self.desired(root, spec).fingerprint == before) is same
 
     @pytest.mark.parametrize(
-        ("rules", "path", "is_input", "warns"),
+        ("rules", "copied", "path", "is_input"),
         [
-            pytest.param("*\n!**/*.json", "state.json", False, True, id="an allow-list that meets the state"),
-            pytest.param("*\n!**/*.py", "state.json", False, False, id="one that does not"),
-            pytest.param(
-                ".forge\n!.forge/runtime/ca.crt", "runtime/ca.crt", True, False, id="a file by name"
-            ),
+            pytest.param("*\n!**/*.json", ".", ".forge/state.json", False, id="an allow-list"),
+            pytest.param("", ".", "other/.forge/state.json", False, id="another lab's state"),
+            pytest.param(".forge\n!.forge/ca.crt", ".", ".forge/ca.crt", True, id="a file in a ! line"),
+            pytest.param("", ".forge/ca.crt", ".forge/ca.crt", True, id="a file in a COPY"),
         ],
     )
-    def test_only_a_rule_that_names_the_state_makes_it_a_build_input(
-        self, root, rules, path, is_input, warns
-    ):
-        spec = self.SPEC.replace("context: src", "context: ., file: src/Dockerfile")
-        (root / ".dockerignore").write_text(rules)
-        (root / ".forge/runtime").mkdir(parents=True)
+    def test_only_a_named_path_in_the_state_is_a_build_input(self, root, rules, copied, path, is_input):
+        spec = self.SPEC.replace("context: src", "context: .")
+        (root / "Dockerfile").write_text(f"FROM scratch\nCOPY {copied} /\n")
+        (root / "Dockerfile.dockerignore").write_text(rules)
+        (root / path).parent.mkdir(parents=True, exist_ok=True)
         before = self.desired(root, spec).fingerprint
-        (root / ".forge" / path).write_text("{}")
+        (root / path).write_text("{}")
         assert (self.desired(root, spec).fingerprint != before) is is_input
-        assert image.sends_state(read(spec).spec.images[0].build, LabFiles(root, root / ".forge")) is warns
 
     @pytest.mark.parametrize(
         ("path", "same"),
