@@ -95,9 +95,12 @@ def network_fields(name: str, replica: int, project: Project) -> Fields:
     mode = service.get("network_mode")
     if mode not in _MODES:
         project.refuse(("services", name, "network_mode"), "only host and bridge are supported")
+    networks = [project.section("networks")[one] for one in service.get("networks", {})]
+    # The engine publishes no port of a container whose networks are all internal.
+    is_internal = bool(networks) and all(one.get("internal") for one in networks)
     fields: Fields = {
         "network": _MODES.get(mode),
-        "ports": [_port(port, replica) for port in service.get("ports", ())],
+        "ports": [] if is_internal else [_port(port, replica) for port in service.get("ports", ())],
         "extraHosts": sorted(host.replace("=", ":", 1) for host in service.get("extra_hosts", ())),
     }
     if mode is None:

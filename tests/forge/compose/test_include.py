@@ -181,6 +181,14 @@ def test_a_platform_that_reaches_another_service_is_warned_of(make):
     assert "x runs on linux/arm64" in problems_text(warnings, coloured=False)
 
 
+@pytest.mark.parametrize(("networks", "ports"), [("[back]", 0), ("[back, front]", 1), ("[default]", 1)])
+def test_a_service_only_on_internal_networks_publishes_no_port(make, networks, ports):
+    text = f"services: {{db: {{image: db, ports: ['6379:6379'], networks: {networks}}}}}\n"
+    text += "networks: {front: {}, back: {internal: true}}"
+    (service,) = make({"compose.yaml": text}).load().environment.spec.services
+    assert len(service.ports) == ports
+
+
 def test_differences_are_warned_of(make):
     text = ONE + "    networks: [f, b]\n    command: $NOT_SET\nnetworks: {f: {}, b: {internal: true}}"
     said = problems_text(make({"compose.yaml": text}).load().warnings, coloured=False)
