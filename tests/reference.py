@@ -63,6 +63,7 @@ VARIABLES = {
         "FORGE_MIN_UPTIME": "The seconds that a program without a probe must stay up to be ready. Default: 4, plus a service's wait for a CPU.",
         "COMPOSE_FILE": "It selects no file, and Forge warns about it; use `--compose-file`. While it is set, `down -v` refuses to run without that flag.",
         "COMPOSE_PROJECT_NAME": "It selects no lab; use `--name`. If it names another project than the lab's, commands that change the lab refuse to run, and the others warn.",
+        "DOCKER_CONTEXT": "The Docker context that names the engine, unless `DOCKER_HOST` is set.",
         "DOCKER_HOST": "The address of the Docker engine.",
         "DOCKER_CONFIG": "The Docker client's configuration, with its plugins and proxies, instead of `~/.docker`.",
         "PWD": "Forge sets it to a Compose file's folder when Compose reads that file.",

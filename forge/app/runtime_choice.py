@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from forge.app.lab import LocatedLab
-from forge.errors import OperationFailed, ToolMissing, UsageError
+from forge.errors import ForgeError, OperationFailed, ToolMissing, UsageError
 from forge.plan.interfaces.progress import Cancel
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK
@@ -24,9 +25,10 @@ def choose_runtime(
 ) -> str:
     """Choose the runtime from the flag, the file, the state or auto-detection, in that order.
 
-    *spec* is None if the file is unreadable. If *pull* is given, auto-detection pulls missing kind node
-    images, and setting *pull* cancels that. Raises UsageError FG0403 if the lab is up on another runtime, and
-    FG0128 if an engine cannot run it.
+    *spec* is None if the file is unreadable. *pull* is given by a command that starts the lab. Auto-detection
+    then pulls missing kind node images, which setting *pull* cancels, and raises ToolMissing FG0301 if the
+    lab's images need the engine that the user has chosen. Raises UsageError FG0403 if the lab is up on
+    another runtime, and FG0128 if an engine cannot run it.
     """
     asked = lab.options.runtime or (spec.runtime.provider if spec is not None else "auto")
     current = state.runtime if state is not None and state.resources else ""
@@ -64,9 +66,14 @@ def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], p
         return "embedded"
     with IMPORT_LOCK:
         from forge.host.engine import Engine
+        from forge.host.engine.errors import UNREACHABLE
 
     engine = Engine()
-    if not engine.is_reachable():
+    try:
+        engine.describe()
+    except ForgeError as error:
+        if spec is not None and pull is not None and error.code == UNREACHABLE:
+            _reject_to_skip_builds(spec, error)
         note("runtime: embedded (no container engine is reachable)")
         return "embedded"
     if engine.remote_host and engine.own_container:
@@ -95,6 +102,25 @@ def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], p
             return "embedded"
     note("runtime: docker (a container engine is reachable)")
     return "docker"
+
+
+def _reject_to_skip_builds(spec: EnvironmentSpec, unreachable: ForgeError) -> None:
+    """Raise ToolMissing FG0301 if the lab builds an image, and the user has chosen the unreachable engine.
+
+    The embedded runtime builds nothing, so a test would pass there with a broken Dockerfile.
+    """
+    with IMPORT_LOCK:
+        from forge.host.engine.choice import chosen_by
+
+    built = [image.name for image in spec.images if image.build is not None]
+    if built and (setting := chosen_by(os.environ)):
+        raise ToolMissing(
+            unreachable.code,
+            f"cannot build {', '.join(built)}, because the engine that {setting} names does not answer",
+            why=unreachable.why,
+            hint="start that engine; to run the lab without its images, pass --runtime embedded",
+            changed=False,
+        )
 
 
 def _has_processes(spec: EnvironmentSpec) -> bool:

@@ -39,7 +39,7 @@ PASSWORD_FITS = in_db('[ "$PW" = "$(cat $DATA/pw)" ]')
 NO_STATE = path_exists(".forge", is_there=False)
 
 
-def db(*, keep=None, secret=False, job=None, **fields):
+def db(*, keep=None, secret=False, job=None, build=None, **fields):
     """A lab whose service `db` mounts the volume `data`."""
     service = {
         "name": "db",
@@ -55,7 +55,10 @@ def db(*, keep=None, secret=False, job=None, **fields):
         services = [first, service | {"dependsOn": [{"name": "createdb", "condition": "completed"}]}]
     volume = {"name": "data"} if keep is None else {"name": "data", "keep": keep}
     inputs = [{"name": "STAGE", "default": "dev", "secret": False}, {"name": "TOKEN", "default": "none"}]
-    return lab(services=services, volumes=[volume], secrets=[{"name": "pw"}] * secret, inputs=inputs)
+    images = [{"name": IMAGE, "process": []} | ({"build": build} if build else {})]
+    return lab(
+        images=images, services=services, volumes=[volume], secrets=[{"name": "pw"}] * secret, inputs=inputs
+    )
 
 
 def migrated(server="sleep 600 & wait", test="true"):
@@ -153,6 +156,10 @@ def test_it(lab):
     subprocess.run(shlex.split({WIPES!r}), check=True)
 """
 IS_UNCHANGED = (UP, in_db("cd $DATA; echo *", "row"))
+
+
+def on_auto(world):
+    world.forge.env["FORGE_RUNTIME"] = ""
 
 
 def create_claim(name):
@@ -261,6 +268,11 @@ ON_EMBEDDED = {
     "a test fails if its server has died": (
         *migrated(server='until [ -e "$0"/die ]; do sleep 0.05; done; exit 3', test=': >"$0"/die; sleep 2'),
         stops("test --service tests", "FG0940", "service/db exited with 3", code=6),
+    ),
+    "auto does not skip a build because the chosen engine is down": (
+        on_auto, file("Dockerfile", "broken"), db(build={"context": "."}), run("status"), run("plan"),
+        stops("up", "FG0301", "DOCKER_HOST", code=3), stops("test -- true", "FG0301", code=3), NO_STATE,
+        run("up --runtime embedded"), run("test -- true"), DOWN, db(), run("up", says="runtime: embedded"),
     ),
     "a secret that the user writes is their choice": (
         db(secret=True), UP, DOWN, file(".forge/secrets/pw/value", "mine"), UP, in_db("echo $PW", "mine"),

@@ -1,0 +1,23 @@
+"""Find out whether the user has pointed the docker command at an engine of their choice."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+
+
+def chosen_by(environ: Mapping[str, str]) -> str:
+    """Return the setting that names the Docker engine, such as `DOCKER_HOST`, or "" for the default one."""
+    if environ.get("DOCKER_HOST"):
+        return "DOCKER_HOST"
+    context = environ.get("DOCKER_CONTEXT") or _current_context(environ)
+    return "" if context in ("", "default") else f"the Docker context {context}"
+
+
+def _current_context(environ: Mapping[str, str]) -> str:
+    try:
+        folder = Path(environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
+        return str(json.loads((folder / "config.json").read_bytes())["currentContext"] or "")
+    except OSError, ValueError, LookupError, TypeError, RuntimeError:
+        return ""
