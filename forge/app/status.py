@@ -118,10 +118,14 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
         if is_stopped or is_suspended
         else tuple(fault for fault in state.faults if fault.is_overdue(now()))
     )
+    # If the state file is lost, only the labels of the live resources show that the lab is up.
+    has_live = any(
+        one.owner == state.owner and not one.kept and key.kind != "image" for key, one in live.items()
+    )
     return LabStatus(
         name,
         state.runtime,
-        bool(state.resources) or not is_declared,
+        bool(state.resources) or has_live or not is_declared,
         operation,
         rows,
         config_error,

@@ -117,7 +117,7 @@ class LabStatus:
     """The status of a whole lab.
 
     Attributes:
-        is_up: True if the state file lists any resources.
+        is_up: True if the lab has recorded or live resources, other than those that `down` keeps.
         last_operation: The last command and its outcome, if any.
         config_error: Set if forge.yaml is invalid. The rows then show only recorded and live state.
         is_stopped: True if `stop` has halted the lab, and none of the halted resources has started since.

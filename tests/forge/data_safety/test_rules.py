@@ -176,7 +176,12 @@ BACK_TO_KEPT_DATA = (
     run("plan --detailed-exitcode"), DOWN, *IS_UNCHANGED, run("down -v"), NO_STATE,
 )
 WORKER = (file("worker.sh", "exec sleep 600"), lab(services=[{"name": "worker", "command": "sh worker.sh"}]), UP)
+LOST_STATE = (
+    db(), UP, delete(".forge/state.json"), db(env={"A": "b"}), stops("status", "service/db", code=6),
+    DOWN, run("status", says="not up"), delete(".forge/state.json"), run("status", says="not up"), UP,
+)
 ON_EMBEDDED = {
+    "status judges processes whose state is lost, but no kept volume": LOST_STATE,
     "a dropped Namespace needs the flag, which plan says": (
         NAMESPACE, stack(MANIFEST), UP, stack(setting("b")), run("plan", says="up --delete-data`"),
         stops("up --wait", "FG0874", "the data in Namespace NAME", "up --wait --delete-data`"),
@@ -279,6 +284,7 @@ ON_EMBEDDED = {
     ),
 }
 ON_DOCKER = {
+    "status judges containers whose state is lost, but no kept volume": LOST_STATE,
     "a container's own files need no flag": (
         db(), UP, in_db("echo rows >/own"), db(env={"A": "b"}), UP, in_db("[ ! -e /own ]"),
     ),
