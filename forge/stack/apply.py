@@ -91,7 +91,9 @@ class ManifestFilesStep(ApplyStep):
         return (ref for _, data in self._final_manifests(sources) for ref in _manifest_objects(data))
 
     def run(self, task: StepTask) -> StepResult:
-        documents = self.documents(task.sources)
+        return self.apply(task, self.documents(task.sources))
+
+    def apply(self, task: StepTask, documents: Sequence[ManifestDocument]) -> StepResult:
         objects = [one.object for one in documents]
         for name in unused_images(self.images, objects):
             used = ", ".join(sorted(set(images_in(objects)))) or "no image"

@@ -7,7 +7,7 @@ password in each installation. A database that has set up its volume keeps the f
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from forge import delete
 from forge.errors import OperationFailed
@@ -97,6 +97,11 @@ def storage_of(release: HelmRelease, kube: Kube) -> list[ObjectRef]:
     for record in map(record_of, reversed(revisions(release, kube))):
         for manifest in (*hook_objects(record, "install"), *ordinary_objects(record)):
             manifests[ObjectRef.of(manifest)] = manifest
+    return storage_among(manifests, kube)
+
+
+def storage_among(manifests: Mapping[ObjectRef, Object], kube: Kube) -> list[ObjectRef]:
+    """Return the existing volume claims of these objects, after the objects that use or own them."""
     existing: list[ObjectRef] = []
     for namespace in sorted({ref.namespace for ref, one in manifests.items() if _claim_patterns(one)}):
         for claim in kube.find("persistentvolumeclaims", namespace):

@@ -13,7 +13,7 @@ from contextlib import suppress
 from forge.errors import OperationFailed, UsageError
 from forge.plan.data_safety.deletion_policy import FLAG
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
-from forge.plan.objects import HelmRelease, Object, ObjectRef
+from forge.plan.objects import Object, ObjectRef
 from forge.stack.objects.string_data import with_data_only
 from forge.stack.task import StepTask
 from forge.threads import IMPORT_LOCK
@@ -98,11 +98,17 @@ def _certificates_and_keys(values: Collection[str]) -> set[str]:
 
 def rejection(
     task: StepTask,
-    release: HelmRelease,
+    what: str,
     generated: Mapping[ObjectRef, list[str]],
     claims: Iterable[ObjectRef],
+    values: str,
 ) -> UsageError:
-    """Return the error FG0880, which names the *generated* keys and the ways to go on."""
+    """Return the error FG0880, which names the *generated* keys and the ways to go on.
+
+    Args:
+        what: What was left undone, such as `helm release db/db was not upgraded`.
+        values: Where the user sets the chart's values.
+    """
     listed = "; ".join(f"{', '.join(keys)} in {ref}" for ref, keys in generated.items())
     ref, (key, *_) = next(iter(generated.items()))
     template = f"""'go-template={{{{index .data "{key}" | base64decode}}}}'"""
@@ -110,10 +116,10 @@ def rejection(
     show = f"{kubectl} get secret {ref.name} -n {ref.namespace} -o {template}"
     return UsageError(
         "FG0880",
-        f"helm release {release.namespace}/{release.name} was not upgraded, to keep its data readable",
+        f"{what}, to keep its data readable",
         why=f"the chart would generate {listed} anew, "
         f"while {', '.join(map(str, claims))} may still need the old value",
-        hint=f"pin it: give the chart the present value, which `{show}` prints, in the step's `values`; "
+        hint=f"pin it: give the chart the present value, which `{show}` prints, in {values}; "
         f"if it may always change, add `mayRegenerate: [{key}]` to the step; "
         f"to replace it once, run `{task.context.deletions.up_command} {FLAG}`",
     )

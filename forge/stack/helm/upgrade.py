@@ -167,7 +167,8 @@ def _check_passwords(
         return preview
     if task.context.deletions.has_consent(Key.parse(task.key)):
         return None
-    raise passwords.rejection(task, release, generated, kept_data.claims_among(storage))
+    what = f"helm release {release.namespace}/{release.name} was not upgraded"
+    raise passwords.rejection(task, what, generated, kept_data.claims_among(storage), "the step's `values`")
 
 
 def _run_with_repairs(

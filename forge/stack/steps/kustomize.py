@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from operator import not_
 from typing import Literal, final
 
 from pydantic import Field
 
 from forge.plan.interfaces.files import ANY_ROOT, Files
-from forge.spec.fields import RelativePath
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.values import Key
+from forge.stack.helm import kept_data, passwords
+from forge.stack.manifests import ManifestDocument
+from forge.stack.task import StepResult, StepTask
+from forge.spec.fields import NonBlank, RelativePath
 from forge.stack.apply import ManifestFilesStep
 from forge.stack.exec.commands import command_failed
 from forge.stack.inputs import StepInput
@@ -28,6 +34,12 @@ class KustomizeStep(ManifestFilesStep):
 
     type: Literal["kustomize"] = Field(description="Build and apply a kustomization.")
     path: RelativePath = Field(description="Folder of the kustomization.")
+    may_regenerate: tuple[NonBlank, ...] = Field(
+        default=(),
+        exclude_if=not_,
+        description="Keys of the Secrets of its `helmCharts`, as KEY or SECRET/KEY, that a build may "
+        "generate anew although the step has a volume claim.",
+    )
 
     def inputs(self) -> Iterable[StepInput]:
         yield _Kustomization(self.path, ("path",))
@@ -53,6 +65,30 @@ class KustomizeStep(ManifestFilesStep):
         return build_kustomized(
             sources.files.path(self.path), self.images, self.patches, sources, self._flags(sources)
         )
+
+    def apply(self, task: StepTask, documents: Sequence[ManifestDocument]) -> StepResult:
+        """Apply the built objects, unless that would replace a password beside a volume claim (FG0880).
+
+        kustomize renders a chart with `helm template`, where `lookup` finds nothing. So even a chart that
+        keeps its password under helm generates a new one in each build.
+        """
+
+        def placed(built: Sequence[ManifestDocument]) -> list[Object]:
+            return [task.view.namespaces.manifest(one.object) for one in built]
+
+        manifests = {ObjectRef.of(one): one for one in placed(documents)}
+        generated = passwords.regenerated_keys(
+            manifests.values(), lambda: placed(self.documents(task.sources)), task.kube, self.may_regenerate
+        )
+        storage = kept_data.storage_among(manifests, task.kube) if generated else []
+        if storage and task.context.is_untouched():
+            task.context.progress(f"{self.path} is unchanged, and applying it would replace its Secret")
+            built = {ref.identity for ref in manifests}
+            return StepResult(tuple(ref for ref in task.context.previous if ref.identity in built))
+        if storage and not task.context.deletions.has_consent(Key.parse(task.key)):
+            what, claims = f"{task.name} was not applied", kept_data.claims_among(storage)
+            raise passwords.rejection(task, what, generated, claims, "its `valuesInline` or `valuesFile`")
+        return super().apply(task, documents)
 
     def _flags(self, sources: StepSources) -> list[str]:
         """Return the flags that the kustomization needs. Raises if it loads a file from outside spec.root."""

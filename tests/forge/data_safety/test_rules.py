@@ -109,6 +109,16 @@ def helm(**fields):
     return step | fields
 
 
+def kustomization(**values):
+    charts = [{"name": "chart", "releaseName": "app", "valuesInline": values}]
+    content = {"namespace": "NAME", "helmGlobals": {"chartHome": ".."}, "helmCharts": charts}
+    return file("base/kustomization.yaml", content)
+
+
+def kustomize(**fields):
+    return {"type": "kustomize", "path": "base"} | fields
+
+
 def claim(name):
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
     metadata = {"name": name, "namespace": "NAME"}
@@ -119,6 +129,7 @@ def chart(data, *, with_claim=True):
     secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: db}\nstringData:\n"
     return (
         file("chart/Chart.yaml", "{apiVersion: v2, name: app, version: 1.0.0}"),
+        file("chart/values.yaml", "{}"),
         file("chart/templates/secret.yaml", secret + data),
         file("chart/templates/claim.yaml", claim("rows") if with_claim else ""),
     )
@@ -337,6 +348,19 @@ ON_A_CLUSTER = {
     ),
     "nothing counts without a claim": (
         *chart(RANDOM, with_claim=False), existing(helm()), UP, existing(helm(values={"a": 1})), UP,
+    ),
+    "kustomize does not replace a password either": (
+        NAMESPACE, *chart(RANDOM), kustomization(a=1), existing(MANIFEST, kustomize()), UP, password(), UP, run("status"),
+        existing(MANIFEST, kustomize(), other=[setting("other")]), UP, run("stop"), UP, run("status"),
+        exists("pvc", "rows"), password(is_same=True),
+        kustomization(a=2), stops("up", "FG0880", "pw in Secret NAME/db", "valuesInline"), stops("up", "FG0880"),
+        password(is_same=True), follow("--delete-data"), password(is_same=False),
+        existing(MANIFEST, kustomize(mayRegenerate=["pw"])), UP, password(is_same=False),
+        kustomization(pw="chosen"), existing(MANIFEST, kustomize()), UP, password(is_same=False),
+    ),
+    "but does without a claim": (
+        NAMESPACE, *chart(RANDOM, with_claim=False), kustomization(a=1), existing(MANIFEST, kustomize()), UP, password(),
+        kustomization(a=2), UP, password(is_same=False),
     ),
     "down keeps a Namespace with a Secret made by hand, without the lab's objects": (
         NAMESPACE, existing(MANIFEST, BY_STEP, setting("a") | {"namespace": "NAME"}), UP, kubectl(BY_HAND),
