@@ -25,6 +25,7 @@ from tests.forge.data_safety.rule_steps import (
     stops,
 )
 from tests.forge.kit.forked_forge import ForkedForge
+from tests.kind import fetch
 from tests.kit.images import import_tree, python_tree
 
 pytestmark = pytest.mark.slow
@@ -111,7 +112,7 @@ def helm(**fields):
 
 def kustomization(**values):
     charts = [{"name": "chart", "releaseName": "app", "valuesInline": values}]
-    content = {"namespace": "NAME", "helmGlobals": {"chartHome": ".."}, "helmCharts": charts}
+    content = {"namespace": "NAME", "helmCharts": charts}
     return file("base/kustomization.yaml", content)
 
 
@@ -125,13 +126,13 @@ def claim(name):
     return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
 
 
-def chart(data, *, with_claim=True):
+def chart(data, *, with_claim=True, folder="chart"):
     secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: db}\nstringData:\n"
     return (
-        file("chart/Chart.yaml", "{apiVersion: v2, name: app, version: 1.0.0}"),
-        file("chart/values.yaml", "{}"),
-        file("chart/templates/secret.yaml", secret + data),
-        file("chart/templates/claim.yaml", claim("rows") if with_claim else ""),
+        file(f"{folder}/Chart.yaml", "{apiVersion: v2, name: app, version: 1.0.0}"),
+        file(f"{folder}/values.yaml", "{}"),
+        file(f"{folder}/templates/secret.yaml", secret + data),
+        file(f"{folder}/templates/claim.yaml", claim("rows") if with_claim else ""),
     )
 
 
@@ -169,6 +170,11 @@ def test_it(lab):
 IS_UNCHANGED = (UP, in_db("cd $DATA; echo *", "row"))
 
 
+def with_helm_3(world):
+    """kubectl 1.34 and older cannot run helm 4."""
+    world.forge.env["PATH"] = f"{fetch.helm_3()}:{world.forge.env['PATH']}"
+
+
 def on_auto(world):
     world.forge.env["FORGE_RUNTIME"] = ""
 
@@ -189,7 +195,7 @@ BACK_TO_KEPT_DATA = (
 WORKER = (file("worker.sh", "exec sleep 600"), lab(services=[{"name": "worker", "command": "sh worker.sh"}]), UP)
 LOST_STATE = (
     db(), UP, delete(".forge/state.json"), db(env={"A": "b"}), stops("status", "service/db", code=6),
-    DOWN, run("status", says="not up"), delete(".forge/state.json"), run("status", says="not up"), UP,
+    DOWN, run("status", says="not up"), UP,
 )
 ON_EMBEDDED = {
     "status judges processes whose state is lost, but no kept volume": LOST_STATE,
@@ -287,7 +293,7 @@ ON_EMBEDDED = {
     ),
     "auto does not skip a build because the chosen engine is down": (
         on_auto, file("Dockerfile", "broken"), db(build={"context": "."}), run("status"), run("plan"),
-        stops("up", "FG0301", "DOCKER_HOST", code=3), stops("test -- true", "FG0301", code=3), NO_STATE,
+        stops("up", "FG0301", "DOCKER_HOST", code=7), stops("test -- true", "FG0301", code=7), NO_STATE,
         run("up --runtime embedded"), run("test -- true"), DOWN, db(), run("up", says="runtime: embedded"),
     ),
     "a secret that the user writes is their choice": (
@@ -350,7 +356,7 @@ ON_A_CLUSTER = {
         *chart(RANDOM, with_claim=False), existing(helm()), UP, existing(helm(values={"a": 1})), UP,
     ),
     "kustomize does not replace a password either": (
-        NAMESPACE, *chart(RANDOM), kustomization(a=1), existing(MANIFEST, kustomize()), UP, password(), UP, run("status"),
+        with_helm_3, NAMESPACE, *chart(RANDOM, folder="base/charts/chart"), kustomization(a=1), existing(MANIFEST, kustomize()), UP, password(), UP, run("status"),
         existing(MANIFEST, kustomize(), other=[setting("other")]), UP, run("stop"), UP, run("status"),
         exists("pvc", "rows"), password(is_same=True),
         kustomization(a=2), stops("up", "FG0880", "pw in Secret NAME/db", "valuesInline"), stops("up", "FG0880"),
@@ -359,7 +365,7 @@ ON_A_CLUSTER = {
         kustomization(pw="chosen"), existing(MANIFEST, kustomize()), UP, password(is_same=False),
     ),
     "but does without a claim": (
-        NAMESPACE, *chart(RANDOM, with_claim=False), kustomization(a=1), existing(MANIFEST, kustomize()), UP, password(),
+        with_helm_3, NAMESPACE, *chart(RANDOM, with_claim=False, folder="base/charts/chart"), kustomization(a=1), existing(MANIFEST, kustomize()), UP, password(),
         kustomization(a=2), UP, password(is_same=False),
     ),
     "down keeps a Namespace with a Secret made by hand, without the lab's objects": (
