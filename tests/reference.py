@@ -60,7 +60,7 @@ VARIABLES = {
         "FORGE_KIND": "The kind program to run, instead of the one on PATH.",
         "COLUMNS": "The width to which `status` fits its table. Default: the terminal's, and none in a pipe.",
         "FORGE_TESTED_LAB": "Set by `praxis-forge test`, to hand its Compose flags to the command.",
-        "FORGE_MIN_UPTIME": "The seconds that a program without a probe must stay up to be ready. Default: 4, plus a service's wait for a CPU.",
+        "FORGE_MIN_UPTIME": "The seconds that a program without a probe must stay up to be ready. Default: 4, plus its wait for a CPU.",
         "COMPOSE_FILE": "It selects no file, and Forge warns about it; use `--compose-file`. While it is set, `down -v` refuses to run without that flag.",
         "COMPOSE_PROJECT_NAME": "It selects no lab; use `--name`. If it names another project than the lab's, commands that change the lab refuse to run, and the others warn.",
         "DOCKER_CONTEXT": "The Docker context that names the engine, unless `DOCKER_HOST` is set.",

@@ -9,12 +9,14 @@ from functools import partial
 
 from forge.app.readiness.builds import PULL_POLICY_HINT, NodeBuilds
 from forge.app.readiness.owned import OwnedWorkload
+from forge.app.readiness.waits import is_uptime_configured
 from forge.app.workloads import unless_refused
 from forge.errors import Unhealthy
+from forge.host.system.cpu_waits import pod_cpu_wait_s
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.readiness.states import Cause, Program, Verdict, judge
+from forge.plan.readiness.states import Cause, ContainerState, Program, Verdict, judge
 from forge.plan.reports.status import WorkloadStatus
 from forge.plan.resources import ForwardResource
 from forge.plan.values import Key
@@ -84,7 +86,7 @@ class WorkloadTarget:
         containers = []
         for one in program.containers:
             image_id = self.builds.image_id(one.image_id) if self.builds and one.builds else one.image_id
-            containers.append(replace(one, image_id=image_id))
+            containers.append(replace(one, image_id=image_id, cpu_wait_s=self._cpu_wait_s(one)))
         return replace(program, containers=containers, reloaded_at=self.reloaded_at)
 
     def status(self, verdict: Verdict) -> WorkloadStatus | None:
@@ -98,6 +100,13 @@ class WorkloadTarget:
         if self.builds is None or self.ref.kind in KINDS:
             return ""
         return next(filter(None, map(self.builds.earlier_build_in, self._pods)), "")
+
+    def _cpu_wait_s(self, container: ContainerState) -> float:
+        """Return how long a new container has waited for a CPU, or 0 if FORGE_MIN_UPTIME is set."""
+        if is_uptime_configured() or not container.id or not container.may_be_too_new(time.time()):
+            return 0.0
+        uids = {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in self._pods}
+        return pod_cpu_wait_s(uids[container.pod], container.id)
 
     def _as_operand(self, kube: Kube, live: Object, program: Program) -> Program:
         """Adjust the readiness state of a workload that an operator owns, for what the operator will fix.

@@ -1,12 +1,14 @@
 """Measure how long a program has waited for a free CPU, which Linux counts for each process.
 
-Forge uses this to watch a new service for longer on an overloaded machine, where a server may need half a
-minute to reach the import that crashes it. The machine's load would not do as a measure, because it would
-also prolong the wait for a program that has long been idle.
+Forge uses this to watch a new service or pod for longer on an overloaded machine, where a server may need
+half a minute to reach the import that crashes it. The machine's load would not do as a measure, because it
+would also prolong the wait for a program that has long been idle.
 """
 
 from __future__ import annotations
 
+import math
+from contextlib import suppress
 from pathlib import Path
 
 
@@ -21,6 +23,24 @@ def cpu_wait_s(pid: int, proc: Path = Path("/proc")) -> float:
     except OSError, ValueError, IndexError:
         return 0.0
     return own_ns / 1e9 + max((cpu_wait_s(int(child), proc) for child in children), default=0.0)
+
+
+def pod_cpu_wait_s(pod_uid: str, container_id: str, proc: Path = Path("/proc")) -> float:
+    """Return how many seconds a pod's container has waited for a free CPU, or 0 if that is unknown.
+
+    It is known if the node shares this machine's kernel, as a KIND node does on Linux. The result is infinite
+    if the pod is here but the container is not: it has exited, and a busy kubelet has yet to report that.
+    """
+    spellings = (f"pod{pod_uid}", f"pod{pod_uid.replace('-', '_')}")  # the second is systemd's
+    is_pod_here = False
+    waits = []
+    for process in proc.glob("[0-9]*"):
+        with suppress(OSError):
+            cgroups = (process / "cgroup").read_text(errors="replace")
+            is_pod_here |= any(one in cgroups for one in spellings)
+            if container_id in cgroups:
+                waits.append(cpu_wait_s(int(process.name), proc))
+    return max(waits, default=math.inf if is_pod_here else 0.0)
 
 
 def is_in_container(pid: int, container_id: str) -> bool:

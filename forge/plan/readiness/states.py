@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum, IntEnum, StrEnum, auto
 
 from forge.plan.readiness.crash_loops import SLOW_START_S, crash_period_s, survival_s
@@ -83,6 +83,7 @@ class ContainerState:
         builds: The image ids that count as current, if the lab builds the container's image.
         cpu_wait_s: How long it has waited for a free CPU. That time does not count as uptime.
         ended_runs: The last runs before its restarts, oldest first, as far as its runtime remembers them.
+        id: For a pod's container, its id in the node's runtime.
     """
 
     phase: Phase
@@ -98,6 +99,12 @@ class ContainerState:
     builds: Collection[str] = ()
     cpu_wait_s: float = 0.0
     ended_runs: Sequence[EndedRun] = ()
+    id: str = field(default="", compare=False)
+
+    def may_be_too_new(self, now: float) -> bool:
+        """Whether `cpu_wait_s` can still decide if this container has stayed up for `MIN_UPTIME_S`."""
+        needs_uptime = self.phase is Phase.RUNNING and (self.probe is Probe.NONE or self.restarts > 0)
+        return needs_uptime and now < self.started_at + (1 + _MAX_LOST_UPTIMES) * MIN_UPTIME_S
 
 
 @dataclass(frozen=True, slots=True)

@@ -87,6 +87,7 @@ def _container_state(pod: Object, container: Object, reported: Object, policy: s
         exit_code=ended.get("exitCode"),
         image_id=reported.get("imageID", ""),
         ended_runs=_last_run(ended),
+        id=reported.get("containerID", "").rpartition("/")[2],
     )
     if "running" in state:
         if not reported.get("ready"):

@@ -11,16 +11,16 @@ from pydantic import Field
 from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Key
-from forge.stack.helm import kept_data, passwords
-from forge.stack.manifests import ManifestDocument
-from forge.stack.task import StepResult, StepTask
 from forge.spec.fields import NonBlank, RelativePath
 from forge.stack.apply import ManifestFilesStep
 from forge.stack.exec.commands import command_failed
+from forge.stack.helm import kept_data, passwords
 from forge.stack.inputs import StepInput
+from forge.stack.manifests import ManifestDocument
 from forge.stack.objects.kustomization_files import read_kustomization
 from forge.stack.objects.kustomized import build_kustomized, with_helm_advice
 from forge.stack.step import StepSources
+from forge.stack.task import StepResult, StepTask
 from forge.stack.template import Scope
 
 

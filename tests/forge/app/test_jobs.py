@@ -8,7 +8,7 @@ from forge.app import services
 from forge.app.live_services import services_to_remove
 from forge.app.status import status
 from forge.errors import ForgeError
-from forge.host.system.cpu_waits import cpu_wait_s
+from forge.host.system.cpu_waits import cpu_wait_s, pod_cpu_wait_s
 from forge.plan.readiness.crashes import ServiceRun, crashes, unexplained_exits
 from forge.render.plan import counts
 from forge.render.status import status_lines
@@ -208,6 +208,22 @@ def test_a_masters_wait_adds_to_that_of_its_slowest_worker(tmp_path):
             tmp_path / str(pid), {"schedstat": f"9 {pid}000000000 9", f"task/{pid}/children": children}
         )
     assert cpu_wait_s(1, tmp_path) == 4
+
+
+@pytest.mark.parametrize(
+    ("pod", "container", "expected"),
+    [
+        pytest.param("a-1", "app", 2, id="a running container"),
+        pytest.param("a-1", "gone", float("inf"), id="one that has exited, which the kubelet has yet to say"),
+        pytest.param("b-2", "far", 0, id="a pod on another machine"),
+    ],
+)
+def test_a_pods_wait_is_found_by_its_cgroup(tmp_path, pod, container, expected):
+    for pid, name in ((1, "pause"), (2, "app")):
+        files = {"schedstat": f"9 {pid}000000000 9", f"task/{pid}/children": ""}
+        cgroup = f"0::/kubelet-kubepods-poda_1.slice/cri-containerd-{name}.scope"
+        write_files(tmp_path / str(pid), files | {"cgroup": cgroup})
+    assert pod_cpu_wait_s(pod, container, tmp_path) == expected
 
 
 @pytest.mark.parametrize(

@@ -25,6 +25,27 @@ def test_a_workload_on_kind(kind_workload, place, has_probe):
     check_row(kind_workload, place, has_probe)
 
 
+STARVED = """\
+os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
+until = time.time() + 9
+is_parent = os.fork()
+os.nice(19 if is_parent else 10)
+while time.time() < until:
+    pass
+import no_such_module
+"""
+"""Crashes after twice the minimum uptime, most of which it has waited for the CPU that its child holds."""
+
+
+@pytest.mark.long
+def test_a_pod_that_waits_for_a_cpu_has_not_stayed_up(kind_workload):
+    lab = kind_workload
+    lab.row += 1
+    lab.write("source", is_wrong=True, has_probe=False)
+    lab.put("app/src/main.py", SOURCE.replace("MISTAKE", STARVED))
+    assert "no_such_module" in lab.forge("up", check=6).stderr
+
+
 @pytest.mark.long
 def test_the_node_says_which_build_a_pod_runs(kind_workload):
     lab = kind_workload
