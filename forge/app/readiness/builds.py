@@ -62,6 +62,11 @@ class NodeBuilds:
                 ids = build_ids(lab, desired.get(Key("image", load.name)), records.get(key))
                 self._ids[short_reference(load.name)] = ids
 
+    @property
+    def has_any(self) -> bool:
+        """Whether the cluster's nodes have an image that the lab has built."""
+        return any(self._ids.values())
+
     def ids_of(self, reference: str) -> frozenset[str]:
         return self._ids.get(short_reference(reference), frozenset())
 
@@ -98,7 +103,7 @@ class NodeBuilds:
 
         Forge does not restart such a workload.
         """
-        if not any(self._ids.values()):
+        if not self.has_any:
             return
         named = set()
         for record in (one for one in records.values() if one.key.cluster == self._name):
@@ -116,7 +121,7 @@ class NodeBuilds:
 
     def earlier_build_in(self, pod: Object) -> str:
         """Return the name of an image of which the pod runs an earlier build than the lab's, or ""."""
-        if pod["metadata"].get("deletionTimestamp") or not any(self._ids.values()):
+        if pod["metadata"].get("deletionTimestamp") or not self.has_any:
             return ""
         images: dict[str, str] = {one["name"]: one["image"] for one in pod["spec"]["containers"]}
         for status in pod.get("status", {}).get("containerStatuses") or ():

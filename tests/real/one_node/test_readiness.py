@@ -63,9 +63,12 @@ def test_the_node_says_which_build_a_pod_runs(kind_workload):
     kubectl("create", "deployment", "operated", f"--image={lab.name}/app:dev", *sleep)
     kubectl("rollout", "status", "deployment/operated")
     assert "earlier build" not in lab.forge("up").stderr
+    lab.forge("test", "--", "true")
     edit("second")
     for command in ("up", "status"):
         assert "Deployment default/operated in dev runs an earlier build" in lab.forge(command).stderr
+    assert "delete pod -n default operated-" in lab.forge("test", "--", "true", check=6).stderr
+    lab.forge("test", "--ignore-edits", "--", "true")
 
     operated = json.loads(kubectl("get", "pods", "--selector=app=operated", "-ojson").stdout)["items"][0]
     earlier = operated["status"]["containerStatuses"][0]["imageID"]
