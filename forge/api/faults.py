@@ -139,9 +139,6 @@ class Faults:
         )
         if found.acts_on_traffic:
             self._timeline.watch_connections(injection.faults)
-        for fault in injection.faults:
-            if fault.mode is FaultMode.REFUSE and fault.target.cluster in self._timeline.forwards.values():
-                self._note(WarningNote(f"the connections of `lab.forward` bypass {fault}"))
         if duration_s is not None:
             is_counted = any(fault.must_hit or fault.is_only_for_host for fault in injection.faults)
             self._timeline.inspect_before(time.time() + duration_s, is_needed=is_counted)

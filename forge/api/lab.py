@@ -296,7 +296,7 @@ class Lab:
                 access, driver = clusters.access(self._lab, cluster, options)
                 target = replace(asked, direct=driver is Driver.EMBEDDED)
                 self._forwards[asked] = Address(*self._opened.enter_context(forwarding(access, target)))
-                self._timeline.forwards[self._forwards[asked]] = cluster
+                self._timeline.forwards[self._forwards[asked]] = asked
             return self._forwards[asked]
 
     def capture(self, cluster: str, key: str) -> str:

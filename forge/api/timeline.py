@@ -34,6 +34,7 @@ from forge.notes import WarningNote
 from forge.plan.faults.records import Fault
 from forge.plan.readiness.crashes import ServiceRun, crashes, deaths, unexplained_exits
 from forge.plan.readiness.lifetimes import EXITED
+from forge.plan.resources import ServiceTarget
 from forge.state.activity import INJECTED, Activity, ActivityLog, describe
 from forge.state.lock import current_holder
 from forge.threads import in_background
@@ -55,7 +56,7 @@ class Timeline:
 
     Attributes:
         may_crash: The services whose crash the test expects.
-        forwards: For each local address that `Lab.forward` has opened, the name of its cluster.
+        forwards: For each local address that `Lab.forward` has opened, the Service behind it.
         opening: HTML with which the report begins.
         fault_names: Pairs of a time and the name that the report shows for the faults from then on.
     """
@@ -67,7 +68,7 @@ class Timeline:
     measured: list[MeasuredTime] = field(default_factory=list)
     logs: dict[str, object] = field(default_factory=dict, repr=False)
     may_crash: set[str] = field(default_factory=set)
-    forwards: dict[Endpoint, str] = field(default_factory=dict)
+    forwards: dict[Endpoint, ServiceTarget] = field(default_factory=dict)
     opening: str = ""
     fault_names: list[tuple[float, str]] = field(default_factory=list)
     _activity: dict[Activity, None] = field(default_factory=dict, repr=False)
@@ -189,12 +190,12 @@ class Timeline:
         faults = {fault.name: fault for fault in active_faults(self.runner.lab)}
         for span in holding:
             fault = faults.get(span.name)
-            if fault is None or fault.traffic is None or fault.has_named_peers:
+            if fault is None or not (fault.traffic or fault.pod_traffic) or fault.has_named_peers:
                 continue
             if (span.name, span.at) in self._spared or self._has_failure_between(span.at, math.inf):
                 continue
             endpoints = endpoints_since(self._sockets_before.get(span.name), read_socket_table())
-            connections = OwnConnections(endpoints)
+            connections = OwnConnections(endpoints, dict(self.forwards))
             text = checks.spared_client(self.runner.lab, fault, self.addresses.services, connections, options)
             if text:
                 self._spared[span.name, span.at] = text

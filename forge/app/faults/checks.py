@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from forge.app.faults.bypassing_forwards import spared_forward
 from forge.app.faults.entrances import OwnConnections, reaches_through_relay
 from forge.app.faults.host_peer import spared_client_message
 from forge.app.faults.kinds import KINDS
@@ -55,7 +56,7 @@ def spared_client(
     connections: OwnConnections,
     request: RunOptions,
 ) -> str:
-    """Return a message if the test's own connections to a service bypass a network fault on it, or "".
+    """Return a message if the test's own connections to a target bypass a network fault on it, or "".
 
     A network fault affects traffic from this machine only if it has the peer `host`.
 
@@ -63,6 +64,8 @@ def spared_client(
         addressed: The services whose address the test has asked for.
     """
     view = _view(lab, request)
+    if view is not None and fault.pod_traffic is not None:
+        return spared_forward(view, fault, connections)
     if view is None or fault.traffic is None or fault.traffic.target.kind != "service":
         return ""
     state = view.state

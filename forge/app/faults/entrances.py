@@ -14,6 +14,7 @@ from ipaddress import ip_address
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.network.listeners import Listener
+from forge.plan.resources import ServiceTarget
 from forge.plan.values import Key
 from forge.spec.model import EnvironmentSpec
 from forge.state.model import State
@@ -38,11 +39,11 @@ class OwnConnections:
 
     Attributes:
         endpoints: The (address, port) of both ends of each connection, or None if they cannot be read.
-        forwards: For each local address and port that `Lab.forward` has opened, the name of its cluster.
+        forwards: For each local address and port that `Lab.forward` has opened, the Service behind it.
     """
 
     endpoints: Collection[Endpoint] | None
-    forwards: Mapping[Endpoint, str] = field(default_factory=dict)
+    forwards: Mapping[Endpoint, ServiceTarget] = field(default_factory=dict)
 
 
 def read_socket_table() -> SocketTable | None:
@@ -108,8 +109,8 @@ def reaches(
             entrances += [_listening_at(*listener.address), _listening_at(*listener.entrance)]
     else:
         entrances = list(_cluster_entrances(target.name, spec, state, adapters))
-        for local, cluster in connections.forwards.items():
-            if cluster == target.name:
+        for local, service in connections.forwards.items():
+            if service.cluster == target.name:
                 entrances.append(_listening_at(*local))
     if connections.endpoints is None:
         return bool(entrances)

@@ -1,6 +1,7 @@
 """On real Kubernetes, the exit code of `up` agrees with `kubectl rollout status` and a request."""
 
 import json
+import sys
 from dataclasses import replace
 
 import pytest
@@ -75,6 +76,38 @@ def test_the_node_says_which_build_a_pod_runs(kind_workload):
     kubectl("set", "image", "pods", f"--selector=app=app{lab.row}", f"app={earlier}")
     eventually(lambda: lab.forge("status", check=None).stdout, lambda text: "current build" in text)
     assert "not the lab's current build" in lab.forge("up", check=6).stderr
+
+
+CALLER = "while True:\n try: __import__('socket').create_connection(('{}', 8000), 1).close()\n except OSError: pass\n __import__('time').sleep(0.1)"
+REFUSAL = """\
+import sys, urllib.request
+from forge.api import open_lab
+name, *peers = sys.argv[1:]
+with open_lab() as lab:
+    host, port = lab.forward("dev", name)
+    with lab.traffic(lambda: urllib.request.urlopen(f"http://{host}:{port}").read()) as traffic:
+        with lab.fault.refuse(f"dev/deployment/{name}", peers=peers):
+            __import__("time").sleep(2)
+    traffic.assert_no_failures()
+"""
+
+
+@pytest.mark.long
+def test_a_forward_that_bypasses_a_refusal_gives_no_verdict(kind_workload):
+    lab = kind_workload
+    lab.row += 1
+    name = f"app{lab.row}"
+    lab.write("source", is_wrong=False, has_probe=True)
+    lab.forge("up")
+    kubectl = ("cluster", "kubectl", "dev", "--")
+    address = lab.forge(*kubectl, "get", "service", name, "-ojsonpath={.spec.clusterIP}").stdout
+    caller = (f"--image={lab.name}/app:dev", "--", "python3", "-c", CALLER.format(address))
+    lab.forge(*kubectl, "create", "deployment", "caller", *caller)
+    lab.forge(*kubectl, "rollout", "status", "deployment/caller")
+    test = ("test", "--ignore-edits", "--", sys.executable, "-c", REFUSAL, name)
+    assert "spared this machine's port forward" in lab.forge(*test, check=1).stderr
+    lab.forge(*test, "dev/deployment/caller")
+    lab.forge(*kubectl, "delete", "deployment", "caller")
 
 
 def write_objects(lab, *objects, then=()):
