@@ -164,7 +164,7 @@ class RequestState(Handler):
         """The cluster names under which to look up the current attempt's settings, in order of precedence.
 
         Usually this is only the chosen upstream cluster. A paid API also inherits the settings of its site's
-        cluster, which it shared up to 0.9.0.
+        cluster.
         """
         route = self.route
         if route is not None and route.former_cluster:

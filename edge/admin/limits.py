@@ -70,12 +70,7 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
                 down = Candidate(INFERENCE_MODEL, model, "", cluster, "", external=is_external)
                 matched.update((each.cluster, model) for each in _tariffs_of(chain, down))
         caps.update(_caps_to_check(chain))
-        has_quota_prices = any(quota.options.prices for quota in quotas)
-        reports.append(
-            LimitReport(
-                unpriced=tuple(unpriced), idle_caps=tuple(unstopped), has_quota_prices=has_quota_prices
-            )
-        )
+        reports.append(LimitReport(unpriced=tuple(unpriced), idle_caps=tuple(unstopped)))
     reports.append(LimitReport(idle_caps=tuple(_describe(*cap) for cap in caps - matched)))
     return merge_limits(reports)
 

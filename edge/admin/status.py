@@ -81,19 +81,12 @@ def full_status(readiness: Readiness) -> GatewayStatus:
 
 
 def as_asked(full: GatewayStatus, query: bytes) -> GatewayStatus:
-    """Return the `/status` report without the optional fields that the URL's *query* did not ask for.
-
-    An older Grid operator rejects unknown fields, so `outcomes` and `limits` are sent only on request. The
-    operator of 0.1.0 does not know `spend` either, so that is sent only with `outcomes`, or if a `quota`
-    filter has prices.
-    """
+    """Return the `/status` report without the optional fields that the URL's *query* did not ask for."""
     asked = query.decode(errors="replace").split("&")
-    has_quota_prices = full.limits is not UNSET and full.limits.has_quota_prices
     return replace(
         full,
         outcomes=full.outcomes if OUTCOMES_QUERY in asked else UNSET,
         limits=full.limits if LIMITS_QUERY in asked else UNSET,
-        spend=full.spend if has_quota_prices or OUTCOMES_QUERY in asked else UNSET,
     )
 
 

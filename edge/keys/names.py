@@ -2,8 +2,8 @@
 
 For example, each site's first key has the same tenant.
 
-They are in a file beside the key file, with `SHA256 NAME` on each line, because earlier releases refuse a key
-with a field that they do not know. A name grants nothing, so a line that cannot be read is skipped.
+They are in a file beside the key file, with `SHA256 NAME` on each line, because a key file may hold
+only known fields. A name grants nothing, so a line that cannot be read is skipped.
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@
 An invitation is of no use without that site's key, so it may be public. The shared keys are encrypted to the
 site's key (ephemeral ECDH, HKDF, AES-GCM), and the CA signs the whole.
 
-After the affinity key has changed, an invitation also has a keyring. Releases up to 0.6.0 verify only the
-fields that they know, so the signature leaves it out. The signed ephemeral key authenticates it instead.
+After the affinity key has changed, an invitation also has a keyring. The signature leaves it out, and the
+signed ephemeral key authenticates it instead.
 """
 
 from __future__ import annotations

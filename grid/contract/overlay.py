@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-# The candidates in a document's list, which is all that readers up to 0.2.0 accept.
+# The candidates in a document's list. The rest are packed.
 MAX_CANDIDATES = 1_024
 # The listed and packed ones together: 5,000 models at three sites.
 MAX_ALL_CANDIDATES = 16_384
@@ -100,8 +100,8 @@ class Candidate:
         learned_concurrency: The same number as estimated from the provider's metrics, or 0 if unknown.
         overflow: True if only its load closed the candidate to new sessions, so it may still take them when
             the open candidates are busier.
-        former_cluster: For a paid API with an upstream cluster of its own, the site's shared cluster that it
-            used up to 0.9.0.
+        former_cluster: For a paid API with an upstream cluster of its own, the site's shared cluster, whose
+            prices and caps it inherits.
         api_clusters: The clusters of the paid APIs for the same model whose `former_cluster` is this
             candidate's cluster.
         listed_cluster: The overlay's `cluster`, if an edge has put `former_cluster` in its place. Never
@@ -136,7 +136,7 @@ class Candidate:
         """The cluster names under which to look up a gateway's settings for this candidate, in order.
 
         A paid API with an upstream cluster of its own has two: that cluster, and then the site's shared
-        cluster that it used up to 0.9.0.
+        cluster.
         """
         if not self.former_cluster:
             return (self.cluster,)
@@ -150,7 +150,7 @@ class Candidate:
     def may_be_external(self) -> bool:
         """Whether the candidate may lead outside the grid, guessed if the overlay omits `external`.
 
-        Operators of 0.2.0 give an external API no tier, and those of 0.1.0 give it no region.
+        The operator omits `external` only where this guess is right.
         """
         if self.external is None:
             return not self.region or self.tier is Tier.UNKNOWN

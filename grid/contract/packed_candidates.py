@@ -1,8 +1,7 @@
 """Compress and decompress the candidates that do not fit in an overlay's plain `candidates` list.
 
-Readers up to 0.2.0 reject a list of more than 1,024 candidates, but they ignore the field
-`packed_candidates`. That field's digest is stored in the overlay's `consumer` object, which old readers hash
-too, so all readers agree on the overlay's content digest.
+The list holds at most 1,024 candidates, and the field `packed_candidates` holds the rest. That field's digest
+is stored in the overlay's `consumer` object, so the overlay's content digest covers it.
 
 Decompressed, the field has one JSON object per line. Each has one full `candidate`, and in `alike` the name
 and rank of every candidate that differs from it only in those two. A provider's models therefore cost little

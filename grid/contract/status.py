@@ -20,10 +20,9 @@ from grid.contract.reasons import RejectReason
 MAX_STATUS_BYTES = 1024 * 1024
 # The largest integer that every JSON parser keeps exact: nine billion dollars.
 MAX_MICRO_USD = 2**53 - 1
-# Older operators reject unknown fields, so a gateway sends `outcomes` only to a reader with this query.
+# A gateway sends `outcomes` and `limits` only to a reader that names them in its query.
 OUTCOMES_QUERY = "outcomes"
 MAX_OUTCOMES = 1024
-# The same goes for `limits`, which an operator of 0.6.0 would reject.
 LIMITS_QUERY = "limits"
 FULL_QUERY = f"{OUTCOMES_QUERY}&{LIMITS_QUERY}"
 _MAX_LIMIT_ENTRIES = 20
@@ -169,13 +168,11 @@ class LimitReport(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         unpriced: The models that tenants can use without a price.
         idle_caps: A message for each spending cap that matches no route, and so never applies.
-        has_quota_prices: True if a `quota` filter of the gateway has model prices.
-        caps: The gateway's own caps on upstreams; None from a gateway up to 0.12.0.
+        caps: The gateway's own caps on upstreams; None from a gateway of 0.12.0.
     """
 
     unpriced: tuple[str, ...] = ()
     idle_caps: tuple[str, ...] = ()
-    has_quota_prices: bool = False
     caps: tuple[EdgeCap, ...] | None = None
 
 
@@ -192,7 +189,6 @@ def merge_limits(reports: Sequence[LimitReport]) -> LimitReport:
     return LimitReport(
         unpriced=tuple(sorted(unpriced)[:_MAX_LIMIT_ENTRIES]),
         idle_caps=tuple(sorted(idle_caps)[:_MAX_LIMIT_ENTRIES]),
-        has_quota_prices=any(report.has_quota_prices for report in reports),
         caps=None if caps is None else tuple(sorted(caps)),
     )
 
@@ -206,7 +202,7 @@ class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
             lack an upstream cluster come first, and the list is cut at 1,024.
         bindings: The number of sessions bound to a candidate.
         store, spend: The shared store's state and the tenants' spend. Each is omitted unless it is
-            configured, because older operators reject unknown fields.
+            configured.
         outcomes: How the latest requests to each candidate ended. Sent only for `/status?outcomes`.
         limits: Why spending limits may not apply. Sent only for `/status?limits`.
     """

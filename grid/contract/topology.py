@@ -23,11 +23,9 @@ MAX_BYTES: Final = 1 << 20  # the size limit of a ConfigMap
 _MAX_WRITTEN_BYTES = MAX_BYTES - 1024  # leaves room for the key
 
 SHARED_ROUTE: Final = "shared:"
-"""The prefix that marks a provider gateway's fallback route to a paid API, for edges up to 0.9.0.
+"""The prefix of a route to a paid API that operators of 0.12.0 write while the site's own server is unusable.
 
-Those edges use one candidate id for a site's own server and its paid API for the same model. The route's id
-is this prefix plus that id, and it exists only while the own server is down, drained or absent. If the server
-is absent, the id without the prefix leads to the API too.
+The own server's id follows it. If that server is absent, its id without the prefix leads to the API too.
 """
 
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
@@ -83,7 +81,7 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
         `ends_requests`, because operators of 0.11.0 write it unasked.
     ends_requests: True if the gateway ends the requests that wait at a backend which has stopped answering.
     prices: the prices that the providers behind it declare, for each model by name.
-    spending: the caps that a provider gateway enforces at this backend. Releases up to 0.12.0 ignore it.
+    spending: the caps that a provider gateway enforces at this backend. Gateways of 0.12.0 ignore it.
     """
 
     name: Name
@@ -168,7 +166,7 @@ class _Stored(Topology, frozen=True):
     """A topology as its file stores it.
 
     Attributes:
-        packed_routes: The routes that do not fit in the list, which gateways up to 0.2.0 ignore.
+        packed_routes: The routes that do not fit in the list.
     """
 
     packed_routes: str | msgspec.UnsetType = msgspec.UNSET

@@ -42,7 +42,7 @@ class GatewayReport(ResourceModel):
         default=(), description="The models and tools in the overlay for which it takes no new sessions."
     )
     outcomes: tuple[CandidateOutcome, ...] | None = Field(
-        default=None, description="One entry per candidate that has had requests; absent up to gateway 0.5.0."
+        default=None, description="One entry per candidate that has had requests."
     )
 
     @property

@@ -57,8 +57,7 @@ class ConsumerConfig(ResourceModel):
     )
     spread: Literal["round_robin", "least_request"] | None = Field(
         default=None,
-        description="How praxis.yaml shares requests; `round_robin` if unset. `least_request` needs a "
-        "gateway newer than 0.2.0.",
+        description="How praxis.yaml shares requests; `round_robin` if unset.",
     )
 
 

@@ -19,7 +19,7 @@ def routing_cluster(
 
     The name is `routingClusterRef` if that is set, and otherwise the site's shared `gateway-SITE`. A provider
     outside the grid, such as a paid API, gets a name of its own if its network has a `providerGateway`. The
-    old name is the one that releases up to 0.9.0 used, or "" if it is the same.
+    old name is the shared one, whose prices and caps it inherits, or "" if it is the same.
 
     Args:
         sites: The names of all known sites.

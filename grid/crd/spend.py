@@ -21,7 +21,7 @@ class SiteSpend(ResourceModel):
         default=None, description="The part of that spend in recent periods, by period and tenant."
     )
     period_starts: Mapping[str, Mapping[str, Total]] | None = Field(
-        default=None, description="For a site that gossips no periods, its first total in each."
+        default=None, description="Ignored, and removed at the next update."
     )
 
 

@@ -83,7 +83,7 @@ class GossipReceiver:
         refused: The number of invalid provider records received.
         taken: The address of another node that uses this site's name, and when that node was seen.
         policy: Returns the current signature policy for a site's name.
-        spend: Each site's latest gossiped tenant spend, and when it was published.
+        spend: Each site's latest gossiped tenant spend.
     """
 
     network: str
@@ -93,7 +93,7 @@ class GossipReceiver:
     taken: tuple[str, float] | None = None
     grid_id: str = ""
     policy: Callable[[str], SignaturePolicy] = lambda _: UNPINNED
-    spend: dict[str, tuple[SpendGossip, float]] = field(default_factory=dict)
+    spend: dict[str, SpendGossip] = field(default_factory=dict)
     _verifiers: dict[str, OriginVerifier] = field(default_factory=dict)
     _offered: dict[str, tuple[ProviderCapacity, ...]] = field(default_factory=dict)
     _all: tuple[ProviderCapacity, ...] | None = ()
@@ -140,7 +140,7 @@ class GossipReceiver:
             if fact != applied.get(lane):
                 if lane is Lane.STATE:
                     changed |= self._handle_state(fact, now - verifier.accepted_at, now)
-                    changed |= self._update_spend(site, fact.payload, verifier.accepted_at)
+                    changed |= self._update_spend(site, fact.payload)
                 else:
                     changed |= self.heard.handle(fact)
         if changed and (member := self.members.get(site)) is not None:
@@ -218,11 +218,11 @@ class GossipReceiver:
         self.spend.pop(site, None)
         self._all = None
 
-    def _update_spend(self, site: str, state: bytes, published_at: float) -> bool:
-        before, _ = self.spend.get(site, (NO_SPEND, 0.0))
+    def _update_spend(self, site: str, state: bytes) -> bool:
+        before = self.spend.get(site, NO_SPEND)
         if (spend := read_spend(state)) is None:
             return False
-        self.spend[site] = (spend, published_at)
+        self.spend[site] = spend
         return spend != before
 
     def _update_capacities(self, site: str, age_s: float, now: float) -> None:

@@ -60,8 +60,8 @@ class GossipMesh(Protocol):
         """Return each (network, site) whose provider list has arrived, even if it is empty."""
         ...
 
-    def spend(self) -> Mapping[tuple[str, str], tuple[SpendGossip, float]]:
-        """Return the spend that other sites gossip and when they published it, by (network, site)."""
+    def spend(self) -> Mapping[tuple[str, str], SpendGossip]:
+        """Return the spend that other sites gossip, by (network, site)."""
         ...
 
     def set_spend(self, spend: Mapping[str, SpendGossip]) -> None:

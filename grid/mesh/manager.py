@@ -164,7 +164,7 @@ class MeshManager:
             for site in session.receiver.reported_sites()
         )
 
-    def spend(self) -> Mapping[tuple[str, str], tuple[SpendGossip, float]]:
+    def spend(self) -> Mapping[tuple[str, str], SpendGossip]:
         return {
             (name, site): heard
             for name, session in self._sessions.items()

@@ -35,15 +35,12 @@ class ProviderCapacity:
         reading: The sequence number of the latest metrics sample, or None before the first.
         signals: The latest sample's load values, and the provider's price.
         region, sovereignty_zone: Where a provider outside the grid says that it runs.
-        scopes_routes: True if the site's operator keeps the routes of different networks apart. Operators up
-            to 0.2.0 do not.
         max_concurrency, learned_concurrency: The number of requests that the provider runs at once, as
             declared and as estimated from metrics; 0 if unknown.
         waiting, running: The latest sample's request counts; None and 0 if unknown.
         has_invalid_settings: True if the provider is Unavailable because its settings are invalid. Its site's
             gateway then has no route to it.
-        former_cluster: For a paid API with an upstream cluster of its own, the cluster that it used up to
-            0.9.0.
+        former_cluster: For a paid API with an upstream cluster of its own, the site's shared cluster.
         prices: The prices that the provider declares.
         age_s: The report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
     """
@@ -69,7 +66,6 @@ class ProviderCapacity:
     agents: tuple[str, ...] = ()
     region: str = ""
     sovereignty_zone: str = ""
-    scopes_routes: bool = True
     max_concurrency: int = 0
     learned_concurrency: int = 0
     waiting: int | None = None

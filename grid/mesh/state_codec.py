@@ -40,8 +40,10 @@ _Measure = Annotated[float, msgspec.Meta(ge=0)] | None
 _Requests = Annotated[int, msgspec.Meta(ge=0, le=MAX_CONCURRENCY)]
 # Two decimals are enough for ranking and make updates less frequent.
 _DIGITS = 2
-# An access label for operators that lack the residency constraint of external providers. Decoding drops it.
-EGRESS_GUARD = (f"{GROUP}/external-egress", "allow")
+# Operators of 0.12.0 add this access label to paid APIs. No site has it, so decoding must drop it.
+_EGRESS_GUARD = (f"{GROUP}/external-egress", "allow")
+# Never read here. Operators of 0.12.0 withhold some models of a site that does not send it.
+_SCOPES_ROUTES = True
 
 
 class _PriceRow(Prices, array_like=True, frozen=True):
@@ -70,14 +72,13 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     agents: _Names = []
     region: _Place = ""
     sovereignty_zone: _Place = ""
-    scopes_routes: bool = False
+    scopes_routes: bool = _SCOPES_ROUTES
     max_concurrency: _Requests = 0
     learned_concurrency: _Requests = 0
     waiting: _Requests | None = None
     running: _Requests = 0
     has_invalid_settings: bool = False
-    # Operators up to 0.9.0 read only `cluster`, and their edges may have a spending cap under that name.
-    # So a paid API's own cluster travels here, and `cluster` keeps the name that those edges know.
+    # A paid API's own cluster. `cluster` then has its `former_cluster`, under which edges may have a cap.
     api_cluster: str = ""
     # Each has the fields of Prices in order, since their names would fill the record.
     prices: Annotated[list[_PriceRow], msgspec.Meta(max_length=_MAX_NAMES + 1)] = []
@@ -202,7 +203,7 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         list(capacity.agents),
         capacity.region,
         capacity.sovereignty_zone,
-        capacity.scopes_routes,
+        _SCOPES_ROUTES,
         capacity.max_concurrency,
         capacity.learned_concurrency,
         capacity.waiting,
@@ -241,7 +242,7 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         cluster=cluster,
         category=record.category,
         phase=record.phase,
-        access=tuple(sorted(label for label in record.access if label != EGRESS_GUARD)),
+        access=tuple(sorted(label for label in record.access if label != _EGRESS_GUARD)),
         drain=record.drain,
         measured=record.measured,
         reading=record.reading,
@@ -254,7 +255,6 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         agents=tuple(record.agents),
         region=record.region,
         sovereignty_zone=record.sovereignty_zone,
-        scopes_routes=record.scopes_routes,
         max_concurrency=record.max_concurrency,
         learned_concurrency=record.learned_concurrency,
         waiting=record.waiting,

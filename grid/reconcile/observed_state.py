@@ -170,7 +170,7 @@ class ObservedState:
     settled: True once the mesh has synced and every provider probe has run once.
     clock_offset_s: wall-clock minus monotonic time. Ages use the latter, published timestamps the former.
     reported: each (network, site) whose provider list has arrived, even if it is empty.
-    spend: the gossiped spend and when it was published, by (network, site).
+    spend: the gossiped spend, by (network, site).
     health_errors: the URL and the result of each provider's last failed health check.
     served_models: the names in each provider's model list, where that is known.
     local_gateway: the `host:port` at which this site reaches its own gateway, or "" for its gatewayEndpoint.
@@ -207,7 +207,7 @@ class ObservedState:
     settled: bool = True
     clock_offset_s: float = 0.0
     reported: frozenset[tuple[str, str]] = frozenset()
-    spend: Mapping[tuple[str, str], tuple[SpendGossip, float]] = field(default_factory=dict)
+    spend: Mapping[tuple[str, str], SpendGossip] = field(default_factory=dict)
     expiries: tuple[Expiry, ...] = ()
     health_errors: Mapping[str, str] = field(default_factory=dict)
     served_models: Mapping[str, frozenset[str]] = field(default_factory=dict)

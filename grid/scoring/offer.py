@@ -46,7 +46,6 @@ class Offer:
         residence: The location in which requests to the provider are known to stay, if that is not `place`.
         load_percent, max_concurrency, learned_concurrency, overflow: As in a Candidate.
         former_cluster, api_clusters: As in a Candidate.
-        older_site: True if the provider's site runs an operator of 0.2.0 or earlier.
         is_last_resort: True if the provider is healthy and the network sets `lastResort: healthy`. The offer
             is then opened, whatever its metrics say, if no other offer is open. An own server that is not
             overloaded may also be opened so that a paid API does not get its traffic.
@@ -76,7 +75,6 @@ class Offer:
     max_concurrency: int = 0
     learned_concurrency: int = 0
     overflow: bool = False
-    older_site: bool = False
     is_last_resort: bool = False
     former_cluster: str = ""
     api_clusters: tuple[str, ...] = ()

@@ -1,11 +1,10 @@
-"""The gateways of each release accept the overlays and topologies that the current operator writes."""
+"""The gateways of the last release accept the overlays and topologies that the current operator writes."""
 
 import subprocess
 import sys
 from dataclasses import replace
 
 import msgspec
-import pytest
 
 from grid.contract.topology import parse_topology, write_topology
 from grid.scoring.signals import BackendKind
@@ -25,20 +24,18 @@ print([route.model for route in parse_topology(sys.argv[1].encode()).routes])
 """
 
 
-def run(version, script, text):
+def run(script, text):
     argv = [sys.executable, "-c", script, text]
-    return subprocess.check_output(argv, cwd=release.source(version), text=True).strip()
+    return subprocess.check_output(argv, cwd=release.source(release.NEWEST), text=True).strip()
 
 
-@pytest.mark.parametrize("version", release.VERSIONS)
-def test_an_overlay_with_an_external_candidate(version):
+def test_an_overlay_with_an_external_candidate():
     overlay = announce(backendKind="api_provider")[2].stored[0].text
     assert '"external":true' in overlay
-    assert run(version, READ_OVERLAY, overlay) == "['provider-east']"
+    assert run(READ_OVERLAY, overlay) == "['provider-east']"
 
 
-@pytest.mark.parametrize("version", release.VERSIONS)
-def test_an_overlay_with_a_paid_apis_own_cluster(version):
+def test_an_overlay_with_a_paid_apis_own_cluster():
     api = capacity(
         provider="vendor", cluster="gateway-provider-east-vendor", category=BackendKind.API_PROVIDER
     )
@@ -46,9 +43,9 @@ def test_an_overlay_with_a_paid_apis_own_cluster(version):
     overlay = world.stored[0].text
     assert '"former_cluster"' in overlay
     assert '"api_clusters"' in overlay
-    assert run(version, READ_OVERLAY, overlay) == "['provider-east', 'provider-east']"
+    assert run(READ_OVERLAY, overlay) == "['provider-east', 'provider-east']"
 
 
 def test_a_topology_with_a_grid_id():
     topology = msgspec.structs.replace(parse_topology(announce()[0].encode()), grid_id="production")
-    assert run("0.2.0", READ_TOPOLOGY, write_topology(topology)) == "['shared-model']"
+    assert run(READ_TOPOLOGY, write_topology(topology)) == "['shared-model']"

@@ -1,4 +1,4 @@
-"""The gateways of every release show a probe their current chain, and count no failure."""
+"""The gateways of this release and the last show a probe their current chain, and count no failure."""
 
 import json
 import shutil
@@ -16,7 +16,7 @@ from tests.kit.ports import free_port
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("version", [*release.VERSIONS, "current"])
+@pytest.mark.parametrize("version", [release.NEWEST, "current"])
 async def test_a_probe_reads_the_current_certificate(tmp_path, version):
     source = release.ROOT if version == "current" else release.source(version)
     authority, port, admin = Authority(tmp_path), free_port(), free_port()

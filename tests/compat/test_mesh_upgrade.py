@@ -1,4 +1,4 @@
-"""A mesh of a release's operators keeps working while they are upgraded one by one."""
+"""A mesh of the last release's operators keeps working while they are upgraded one by one."""
 
 from functools import partial
 
@@ -10,14 +10,9 @@ from tests.kit.eventually import becomes
 
 pytestmark = pytest.mark.slow
 
-*EARLIER, NEWEST = release.COMMITS
 
-
-@pytest.mark.parametrize(
-    "version", [NEWEST, *(pytest.param(version, marks=pytest.mark.long) for version in EARLIER)]
-)
-async def test_a_rolling_upgrade(tmp_path, version):
-    old = {"PYTHONPATH": str(release.source(version)), "PYTHONSAFEPATH": "1"}
+async def test_a_rolling_upgrade(tmp_path):
+    old = {"PYTHONPATH": str(release.source(release.NEWEST)), "PYTHONSAFEPATH": "1"}
     offered = []
     async with grid(tmp_path, swim_port=7948) as mesh:
 
@@ -39,18 +34,7 @@ async def test_a_rolling_upgrade(tmp_path, version):
         await new_providers_arrive()
         await restart(mesh.east)
         await new_providers_arrive()
-        if version == "0.1.0":
-            assert await signature(EAST) == ""  # the old operator read signed state
         await restart(mesh.control)
         await new_providers_arrive()
         await becomes(partial(signature, EAST), "SignatureVerified")
-        if version != "0.1.0":
-            await becomes(partial(signature, WEST), "SignatureVerified")
-            return
-        await becomes(partial(signature, WEST), "UnsignedAccepted")
-
-        await mesh.east.operator.stop()
-        await mesh.east.provide("unsigned")
-        await mesh.east.start(**old)
-        await becomes(partial(signature, EAST), "SignatureRejected")
-        assert "unsigned" not in str(await mesh.told())
+        await becomes(partial(signature, WEST), "SignatureVerified")

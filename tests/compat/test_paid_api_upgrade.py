@@ -1,4 +1,4 @@
-"""A cap on a site's cluster keeps following its paid API, while two sites leave 0.9.0 one at a time."""
+"""A cap on a site's cluster keeps following its paid API, while two sites leave the last release one at a time."""
 
 import os
 import subprocess
@@ -21,7 +21,7 @@ ANSWERS_UNDER_THE_CAP = 4
 def released_admin(folder, command):
     argv = [sys.executable, "-c", "import sys; from grid.admin.main import main; sys.exit(main())"]
     argv += [*command.split(), "--dir", str(folder)]
-    subprocess.run(argv, cwd=release.source("0.9.0"), check=True, capture_output=True)
+    subprocess.run(argv, cwd=release.source(release.NEWEST), check=True, capture_output=True)
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def test_a_half_used_cap_follows_the_api(tmp_path, monkeypatch, order):
         spending = paid_sites.PRICES | {"usd_per_month": ANSWERS_UNDER_THE_CAP * USD_PER_ANSWER}
         entry = {"cluster": "gateway-east", "model": "chat", "spending": spending}
         paid_sites.extend_usage(sites["west"].folder / "edge.yaml", {"upstreams": [entry]})
-        monkeypatch.chdir(release.source("0.9.0"))  # `python -m` prefers the current folder
+        monkeypatch.chdir(release.source(release.NEWEST))  # `python -m` prefers the current folder
         for name, site in sites.items():
             stack.callback(site.kill)
             site.start(*parts[name])
@@ -56,9 +56,6 @@ def test_a_half_used_cap_follows_the_api(tmp_path, monkeypatch, order):
         for answers, name in enumerate(order, 3):
             sites[name].kill()
             sites[name].start(*parts[name])
-            if name == order[-1]:
-                overlay = next(sites["west"].folder.glob("state/**/grid-config.json"))
-                wait_for(lambda overlay=overlay: "gateway-east-vendor" in overlay.read_text(), True)
             wait_for(lambda: who_answers(client), "vendor")
             assert spent(client) == answers * USD_PER_ANSWER
 

@@ -1,4 +1,4 @@
-"""Today's operator works with each release's CRDs, which Helm never upgrades."""
+"""Today's operator works with the last release's CRDs, which Helm never upgrades."""
 
 import asyncio
 import contextlib
@@ -30,7 +30,6 @@ from tests.real.control_plane import started
 pytestmark = pytest.mark.slow
 
 PEER = "provider-east"
-OLDEST, *_, NEWEST = release.COMMITS
 
 
 class OnePeer(NullMesh):
@@ -120,8 +119,8 @@ async def whole_life(operator, kube):
     assert [verb for verb, outcome in operator.writes if outcome != "done" and verb != "Emit"] == []
 
 
-def crds_of(version):
-    return release.source(version) / "grid/deploy/crds"
+def released_crds():
+    return release.source(release.NEWEST) / "grid/deploy/crds"
 
 
 @contextlib.asynccontextmanager
@@ -132,9 +131,8 @@ async def embedded_client(folder, crds):
         yield api.client
 
 
-@pytest.mark.parametrize("version", release.COMMITS)
-async def test_a_site_joins_changes_and_leaves_and_the_writes_stop(version, tmp_path):
-    async with embedded_client(tmp_path, crds_of(version)) as kube, running(kube, tmp_path) as operator:
+async def test_a_site_joins_changes_and_leaves_and_the_writes_stop(tmp_path):
+    async with embedded_client(tmp_path, released_crds()) as kube, running(kube, tmp_path) as operator:
         await whole_life(operator, kube)
 
 
@@ -155,7 +153,7 @@ async def test_a_site_is_maintained_while_no_status_can_be_written(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.apiserver
-async def test_the_oldest_and_then_the_newest_crds_on_a_real_api_server(tmp_path_factory):
+async def test_the_released_and_then_the_current_crds_on_a_real_api_server(tmp_path_factory):
     if reason := fetch.unsupported():
         pytest.skip(reason)
     folder = tmp_path_factory.mktemp("crds")
@@ -167,23 +165,20 @@ async def test_the_oldest_and_then_the_newest_crds_on_a_real_api_server(tmp_path
                 "kubectl", "wait", "--for=jsonpath={.status.conditions[1].status}=True", "crd", "--all"
             )
 
-        install(crds_of(OLDEST))
+        install(released_crds())
         kube = await connect("", str(cluster.kubeconfig))
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_callback(kube.close)
             operator = await stack.enter_async_context(running(kube, folder))
             await whole_life(operator, kube)
 
-            await asyncio.to_thread(install, crds_of(NEWEST))
+            await asyncio.to_thread(install, CRDS)
             operator.loop.mesh.member = OnePeer.member
             await whole_life(operator, kube)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "version",
-    [pytest.param(v, marks=pytest.mark.slow if v == "0.5.0" else pytest.mark.long) for v in release.COMMITS],
-)
-def test_a_released_grid_lab_comes_up_from_nothing(version, tmp_path):
-    with brought_up(released_copy(tmp_path, version), "embedded") as lab:
+@pytest.mark.slow
+def test_a_released_grid_lab_comes_up_from_nothing(tmp_path):
+    with brought_up(released_copy(tmp_path, release.NEWEST), "embedded") as lab:
         assert lab.edge_status().ready

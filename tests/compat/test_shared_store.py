@@ -47,18 +47,7 @@ class Gateway(ExitStack):
         return httpx.post(url, headers=headers, json=chat(), timeout=60, verify=False).status_code
 
 
-@pytest.mark.parametrize(
-    "version",
-    [
-        pytest.param("0.7.0", marks=pytest.mark.long),
-        pytest.param("0.8.0", marks=pytest.mark.long),
-        pytest.param("0.9.0", marks=pytest.mark.long),
-        pytest.param("0.10.0", marks=pytest.mark.long),
-        pytest.param("0.11.0", marks=pytest.mark.long),
-        "0.12.0",
-    ],
-)
-async def test_a_rolling_upgrade_keeps_keys_revocations_and_budgets(version, tmp_path):
+async def test_a_rolling_upgrade_keeps_keys_revocations_and_budgets(tmp_path):
     async with backend(lambda _, wire: wire.send(USES_100)) as api:
         dollar_an_answer = {"input_price": 10_000, "output_price": 10_000}
         server = {"url": f"http://127.0.0.1:{api.port}", "spending": dollar_an_answer}
@@ -69,16 +58,16 @@ async def test_a_rolling_upgrade_keeps_keys_revocations_and_budgets(version, tmp
                 "models": [{"name": "shared-model", "servers": [server]}],
                 "store": {"url": store.url, "keys_secret_file": "secret", **PATIENT},
             }
-            await asyncio.to_thread(upgrade, tmp_path, settings, version)
+            await asyncio.to_thread(upgrade, tmp_path, settings)
 
 
-def upgrade(folder, settings, version):
-    released = release.source(version)
+def upgrade(folder, settings):
+    released = release.source(release.NEWEST)
     with Gateway(folder / "one", settings) as one, Gateway(folder / "two", settings) as two:
         alice, bob = (one.key(released, "create", name) for name in ("alice", "bob"))
         one.restart(released)
         two.restart(released)
-        until(lambda: two.spent(alice) == 0, "it has loaded the keys, which 0.7.0 does after it is ready")
+        until(lambda: two.spent(alice) == 0, "it has loaded the keys")
         assert [one.ask(alice), two.ask(alice), two.ask(bob)] == [200, 200, 200]
         until(lambda: one.spent(alice) == two.spent(alice) == 2, "the spend is saved before the kill")
 

@@ -1,4 +1,4 @@
-"""A release's mesh upgrades one site at a time and then moves from pins to a CA, and no site is dropped."""
+"""The last release's mesh upgrades one site at a time and then moves from pins to a CA, and no site is dropped."""
 
 import asyncio
 from functools import partial
@@ -17,9 +17,8 @@ SWIM = {"probeInterval": "300ms", "suspicionTimeout": "10s"}
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
-async def test_no_site_is_dropped(tmp_path, version):
-    old = {"PYTHONPATH": str(release.source(version)), "PYTHONSAFEPATH": "1"}
+async def test_no_site_is_dropped(tmp_path):
+    old = {"PYTHONPATH": str(release.source(release.NEWEST)), "PYTHONSAFEPATH": "1"}
     offered = []
     async with grid(tmp_path, swim_port=7950) as mesh:
         sites = (mesh.east, mesh.control, mesh.west)

@@ -14,7 +14,6 @@ import pytest
 from edge.filters.context import GeneratedRouting
 from edge.filters.grid_route.options import Options
 from edge.filters.grid_route.targets import build_target
-from edge.filters.hop_headers import OWN_SERVER
 from edge.filters.provider_route.filter import ProviderRoute
 from edge.routing.snapshot import index
 from grid.contract.digest import stable_id
@@ -226,12 +225,7 @@ def test_no_fault_widens_who_may_be_served_where(seeds):
     assert min(sum(before), sum(after)) > 3 * len(seeds)  # a grid that serves nobody would pass too
 
 
-@pytest.mark.parametrize(
-    ("asks_for_own_server", "backend"),
-    [(False, "backend-api"), (True, None)],
-    ids=["an older edge", "a new one"],
-)
-def test_only_an_older_edge_reaches_a_paid_api_under_the_id_of_a_deleted_server(asks_for_own_server, backend):
+def test_no_edge_reaches_a_paid_api_under_the_id_of_a_deleted_server():
     grid, east = random_grid(random.Random(0)), SITES[0]
     grid[east] = {name: each for name, each in grid[east].items() if each["kind"] != "InferenceProvider"}
     grid[east]["api"] = provider("api", "m", gridNetworkRef="red", backendKind="api_provider")
@@ -245,7 +239,4 @@ def test_only_an_older_edge_reaches_a_paid_api_under_the_id_of_a_deleted_server(
     }
     exchange = FilterHarness().exchange(fields={f"x-ai-routing-{name}": text for name, text in sent.items()})
     exchange.model = "m"
-    if asks_for_own_server:
-        exchange.request.fields[OWN_SERVER] = b"1"
-    refusal = filters[east].on_body(exchange)
-    assert (exchange.cluster, refusal is None) == (backend, backend is not None)
+    assert (filters[east].on_body(exchange).status, exchange.cluster) == (403, None)

@@ -3,11 +3,8 @@
 import dataclasses
 import hashlib
 import json
-import subprocess
-import sys
 
 import httpx
-import msgspec
 import pytest
 
 from edge.admin.status import status
@@ -20,7 +17,6 @@ from tests.edge.kit.in_process_gateway import edge
 from tests.grid.kit.gossiped_providers import SITE, announce
 from tests.grid.kit.observed_states import NOW, capacity, lab, settle, with_provider
 from tests.grid.kit.resources import provider
-from tests.kit import release
 from tests.kit.backends import backend
 
 # Long and random, so that the routes need packing too and compression has little to gain.
@@ -48,7 +44,7 @@ async def test_a_gateway_lists_and_routes_them_all(announced, tmp_path):
     (network,), text = control.networks, control.stored[0].text
     assert len(text.encode()) < 2**20
     assert network.status.distributed_provider_count == 1
-    assert condition(network, "CandidatesBounded")[:2] == ("True", "NeedsCurrentGateway")
+    assert condition(network, "CandidatesBounded")[:2] == ("True", "WithinBounds")
     (tmp_path / "overlay.json").write_bytes(on_document(SyncState(), text, Scope(), NOW).write)
     async with backend() as server:
         filters = [
@@ -70,55 +66,9 @@ async def test_a_gateway_lists_and_routes_them_all(announced, tmp_path):
                 assert (await client.post("/v1/completions", json={"model": model})).status_code == 200
             reported = read_status(write_status(status(gateway.readiness)))
     assert (reported.coverage.open, len(reported.covered)) == (5_000, 1_024)
-
-    older = msgspec.structs.replace(reported.accepted, candidates=1_024)
-    gateways = {
-        ("grid-system", "edge-us-east"): reported,
-        ("grid-system", "edge-eu-west"): msgspec.structs.replace(
-            reported, accepted=msgspec.structs.replace(older, digest=control.stored[1].overlay.digest)
-        ),
-    }
+    gateways = {("grid-system", "edge-us-east"): reported}
     (network,) = settle(dataclasses.replace(control, gateways=gateways))[0].networks
     assert network.status.overlay_status[0].phase == "Serving"
-    assert condition(network, "CandidatesBounded") == (
-        "False",
-        "GatewayTooOld",
-        "edge-eu-west: 3976 candidates ignored, upgrade the gateway",
-    )
-
-
-READ_AS_RELEASED = """
-import json, pathlib, sys
-from grid.contract.parse import parse
-try:
-    from grid.mesh.gossip import GossipReceiver
-    from grid.swim.messages import FactReceived, Lane
-except ImportError:
-    from grid.reconcile.gossip import FactHeard as FactReceived, Lane, Listener as GossipReceiver
-overlay, state = (pathlib.Path(each).read_bytes() for each in sys.argv[1:])
-receiver = GossipReceiver("production")
-(getattr(receiver, "handle", None) or receiver.hear)(FactReceived(Lane.STATE, "east", 1, state, True), 0, 0)
-print(parse(overlay).digest, len(parse(overlay).candidates), sum(len(c.models) for c in receiver.capacities()))
-"""
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
-def test_a_release_hears_them_all_and_accepts_the_overlay(announced, version, tmp_path):
-    stored = announced[2].stored[0]
-    (tmp_path / "overlay").write_text(stored.text)
-    (tmp_path / "state").write_bytes(announced[1])
-    argv = [sys.executable, "-c", READ_AS_RELEASED, tmp_path / "overlay", tmp_path / "state"]
-    found = subprocess.check_output(argv, cwd=release.source(version), text=True)
-    assert found.split() == [stored.overlay.digest, "1024", "5000"]
-
-
-@pytest.mark.slow
-def test_release_020_accepts_the_packed_topology(announced):
-    script = "import sys, grid.contract.topology as t; print(len(t.parse_topology(sys.stdin.buffer.read()).routes))"
-    source = release.source("0.2.0")
-    found = subprocess.check_output([sys.executable, "-c", script], cwd=source, input=announced[0], text=True)
-    assert 2_000 < int(found) < 5_000
 
 
 @pytest.mark.slow

@@ -128,7 +128,7 @@ class CircuitBreaker(_FilterMetadata):
         for name in context.clusters:
             settings = listed.get(name)
             if settings is None and name in sites and is_api_cluster(name, sites[name]):
-                settings = listed.get(site_cluster(sites[name]))  # the API shared that cluster up to 0.9.0
+                settings = listed.get(site_cluster(sites[name]))  # a paid API inherits its site's entry
             settings = settings or listed.get("*")
             if settings is not None:
                 state_id = f"{context.filter_id}/{name}"

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     import aiohttp
 
 IMPLEMENTATION: Final = {"name": "praxis-edge", "version": version()}
-_UNSUPPORTED: Final = (400, 404, 405, 501)  # as from a provider gateway of 0.2.0, which forwards only calls
+_UNSUPPORTED: Final = (400, 404, 405, 501)  # as from a gateway that forwards only calls
 _MAX_PAGES: Final = 100
 
 

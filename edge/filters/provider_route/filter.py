@@ -27,7 +27,6 @@ from edge.filters.hop_headers import (
     HAS_ALTERNATIVE,
     KEEP,
     NAME_BACKEND,
-    OWN_SERVER,
     drop_client_headers,
 )
 from edge.filters.path_aliases import replace_alias
@@ -195,29 +194,22 @@ class ProviderRoute(_FilterMetadata):
     def _route_id(self, candidate: str, grid: bytes, fields: dict[bytes, bytes]) -> str:
         """Return the key under which to look up the request's backend route, usually its candidate's ID.
 
-        Up to 0.9.0 a paid API had the stable ID of its site's cluster. Older edges and hand-written routes
-        still use that ID. The key is empty, and so matches no route, if the edge asks for the site's
-        self-hosted server but the ID belongs to a paid API.
+        This serves a rolling upgrade from 0.12.0, whose topologies also list a paid API under its former ID:
+        that of the site's own server for the same model. A hand-written route under that ID applies to the
+        API. The key is empty, and so matches no route, if the edge asks for an own server that is gone.
         """
         former = fields.get(FORMER_CANDIDATE)
-        if former is not None:
-            former_id = former.decode("latin-1")
-            written = _served(self.routes, former_id, grid)
-            replaced = _served(self.generated, former_id, grid)
-            current = _served(self.routes, candidate, grid)
-            # If the site's own server has the former ID now, a hand-written route is that server's.
-            return former_id if written != replaced and current in (None, replaced) else candidate
-        shared_id = SHARED_ROUTE + candidate
-        to_api = _served(self.routes, shared_id, grid)
-        if to_api is None:
-            return candidate
-        if OWN_SERVER in fields:
-            # If the site's own server is gone, a paid API has inherited its ID. The edge has not checked that
-            # API's region, price or egress rules, so no route may serve this request.
-            return "" if _served(self.routes, candidate, grid) == to_api else candidate
-        # A hand-written route for the plain ID overrides the generated route that the API has inherited.
-        is_inherited = _served(self.generated, candidate, grid) == to_api
-        return candidate if is_inherited else shared_id
+        if former is None:
+            # The edge has not checked the API's region, price or egress rules.
+            to_api = _served(self.routes, SHARED_ROUTE + candidate, grid)
+            return "" if to_api and _served(self.routes, candidate, grid) == to_api else candidate
+        former_id = former.decode("latin-1")
+        generated = _served(self.generated, former_id, grid)
+        to_api = _served(self.generated, candidate, grid)
+        is_overridden = _served(self.routes, former_id, grid) != generated
+        is_own_server = to_api is not None and generated not in (None, to_api)
+        has_own_override = _served(self.routes, candidate, grid) != to_api
+        return former_id if is_overridden and not is_own_server and not has_own_override else candidate
 
     def _discovery_route(
         self, exchange: Exchange, served: dict[str, BackendRoute], grid: bytes, method: str
@@ -303,7 +295,7 @@ def _generated_routes(options: Options, generated: GeneratedRouting) -> Routes:
             candidate = route.candidate_id.removeprefix(f"{grid_id}/")
             grids: list[bytes | None] = [quote(grid_id).encode()]
             if candidate == route.candidate_id:
-                # Edges up to 0.2.0 name no network, and a topology without a grid ID serves any.
+                # An edge with a flat overlay names no network, and a topology without a grid ID serves any.
                 grids.append(b"" if topology.grid_id else None)
             backend = generated.upstreams.get(route.cluster)
             for grid in grids:

@@ -243,9 +243,8 @@ class Usage(_FilterMetadata):
     def _configured_for(self, candidate: Candidate, model: str) -> Tariff | None:
         """Return the tariff in the options for *model* at *candidate*.
 
-        Up to 0.9.0, a paid API shared its site's cluster, so a price or cap under the site's cluster name was
-        meant for the API. Such an entry still applies to the API, with its spend, and not to the site's own
-        server. That ends once the API has an entry under its own cluster name.
+        A price or cap under a site's cluster name applies to the site's paid API, with its spend, and not to
+        the site's own server. That ends once the API has an entry under its own cluster name.
         """
         if any((api, model) not in self.tariffs for api in candidate.api_clusters):
             return self.tariff_at("", model, candidate.external is True)

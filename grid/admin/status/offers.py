@@ -50,7 +50,7 @@ def offers(snapshot: Snapshot) -> list[Offer]:
         for each in gossiped or ():
             found += _gossiped_offers(each, site.metadata.name)
     known = {(offer.name, offer.site, offer.cluster) for offer in found}
-    for gateway in snapshot.gateways:  # an operator up to 0.5.0 lists no gossiped providers
+    for gateway in snapshot.gateways:  # an overlay keeps candidates until gossip confirms them
         for candidate in gateway.overlay.candidates:
             key = (candidate.name, candidate.site, candidate.cluster)
             if key not in known:
@@ -66,14 +66,12 @@ def _own_offers(provider: InferenceProvider, snapshot: Snapshot) -> Iterator[Off
     routed = [model.name for model in spec.models] + [tool.name for tool in spec.tools or ()]
     routed += (status.discovered_models or ()) if status else ()
     names = [*routed, *(agent.name for agent in spec.agents or ())]
-    unlisted = status.unlisted_models if status else None  # an operator up to 0.5.0 names none
+    unlisted = status.unlisted_models if status else None
     not_routed = "agents are not routed" if names else _NO_MODEL
     sites = status.matching_sites if status else ()
     site_names = [each.metadata.name for each in snapshot.sites]
     for site in sites or ("-",):
-        cluster, former = routing_cluster(provider, site, snapshot.networks, site_names)
-        if former and _has_former_route(snapshot, routed, site, former):
-            cluster = former
+        cluster, _ = routing_cluster(provider, site, snapshot.networks, site_names)
         for name in names or [provider.metadata.name]:
             yield Offer(
                 name,
@@ -87,19 +85,6 @@ def _own_offers(provider: InferenceProvider, snapshot: Snapshot) -> Iterator[Off
                 not_routed="" if name in routed else not_routed,
                 provider=provider.metadata.name,
             )
-
-
-def _has_former_route(snapshot: Snapshot, names: list[str], site: str, former: str) -> bool:
-    """Return whether a gateway still routes one of the models *names* to a paid API via cluster *former*.
-
-    Operators up to 0.9.0 put a paid API in its site's shared upstream cluster, not in one of its own.
-    """
-    for gateway in snapshot.gateways:
-        for name in names:
-            candidate = gateway.candidates.get((name, site, former))
-            if candidate is not None and candidate.external and not candidate.api_clusters:
-                return True
-    return False
 
 
 def _own_verdict(failing: dict[str, str], drain: str) -> Verdict:

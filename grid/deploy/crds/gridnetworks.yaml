@@ -184,8 +184,7 @@ spec:
                           type: string
                           default: /etc/praxis/tls
                         spread:
-                          description: How praxis.yaml shares requests; `round_robin` if unset. `least_request`
-                            needs a gateway newer than 0.2.0.
+                          description: How praxis.yaml shares requests; `round_robin` if unset.
                           type: string
                           enum:
                           - round_robin
@@ -718,7 +717,7 @@ spec:
                           items:
                             type: string
                         outcomes:
-                          description: One entry per candidate that has had requests; absent up to gateway 0.5.0.
+                          description: One entry per candidate that has had requests.
                           type: array
                           items:
                             description: The result of a gateway's latest requests to one candidate, which is one
@@ -852,7 +851,7 @@ spec:
                               minimum: 0
                           nullable: true
                         periodStarts:
-                          description: For a site that gossips no periods, its first total in each.
+                          description: Ignored, and removed at the next update.
                           type: object
                           additionalProperties:
                             type: object

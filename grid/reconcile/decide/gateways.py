@@ -36,8 +36,6 @@ class OverlayState:
         last_revision: The revision to continue from if the overlay was lost, and otherwise 0.
         settled: True if the ConfigMap held `text` at the last reconcile.
         retained: The candidates found in the ConfigMap at start-up that gossip has not confirmed yet.
-        reads_packed: True if the gateway reads an overlay's compressed candidates, False if it is too old,
-            and None until its status shows which.
     """
 
     overlay: Overlay | None = None
@@ -47,7 +45,6 @@ class OverlayState:
     settled: bool = False
     cache: RenderCache = field(default_factory=RenderCache)
     retained: RetainedCandidates = field(default_factory=RetainedCandidates)
-    reads_packed: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)

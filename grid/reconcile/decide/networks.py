@@ -12,7 +12,6 @@ from grid.mesh.model import ProviderCapacity
 from grid.reconcile.decide import policy, retention
 from grid.reconcile.decide.gateways import Gateway, GatewayKey, OverlayState, resolve_gateways, restore_state
 from grid.reconcile.decide.offers import AdmissionRules
-from grid.reconcile.decide.sharing import routable_capacities
 from grid.reconcile.decide.sites import SiteState
 from grid.reconcile.decide.spend import NetworkSpend, network_spend
 from grid.reconcile.observed_state import ObservedState, StoredOverlay
@@ -27,7 +26,6 @@ class NetworkContext:
         sites: The GridSites of this network, by name.
         site_states: The state of every GridSite, in any network.
         unserved: A message for each gatewayRef that gets no overlay.
-        withheld: A message for each model or tool of another site that is left out of `remote`.
         stored: The overlay ConfigMaps by (namespace, name).
         grace: True during the operator's start-up grace period.
         awaited: The sites whose candidates from before a restart were still unconfirmed when this reconcile
@@ -42,7 +40,6 @@ class NetworkContext:
     remote: Sequence[ProviderCapacity]
     gateways: tuple[Gateway, ...]
     unserved: tuple[str, ...]
-    withheld: Sequence[str]
     overlay_states: Mapping[GatewayKey, OverlayState]
     stored: Mapping[tuple[str, str], StoredOverlay]
     rules: AdmissionRules
@@ -89,19 +86,15 @@ def network_context(
             retained = retention.update(state.retained, observed, name, local, rules.ttl_s, now)
             state = replace(state, retained=retained)
         states[gateway.key] = state
-    remote, withheld = routable_capacities(
-        [each for each in observed.capacities if each.site != observed.site], name
-    )
     return NetworkContext(
         observed=observed,
         network=network,
         sites=sites,
         site_states=site_states,
         local=[each for each in local if each.network == name],
-        remote=remote,
+        remote=[each for each in observed.capacities if each.site != observed.site and each.network == name],
         gateways=gateways,
         unserved=unserved,
-        withheld=withheld,
         overlay_states=states,
         stored=stored,
         rules=rules,

@@ -295,7 +295,6 @@ def _offers(
             max_concurrency=capacity.max_concurrency,
             learned_concurrency=capacity.learned_concurrency,
             overflow=overflow,
-            older_site=not capacity.scopes_routes,
             former_cluster=capacity.former_cluster,
         )
         for kind, names in ((INFERENCE_MODEL, capacity.models), (MCP_TOOL, capacity.tools))

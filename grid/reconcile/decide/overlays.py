@@ -186,9 +186,7 @@ def reconcile_overlay(
     is_changed = previous.settled and (stored is None or stored.text != previous.text or is_immutable)
     distributed = overlay.label if is_distributed else previous.distributed
     phase = _phase(overlay, is_distributed=is_distributed, status=status)
-    reads_packed = _reads_packed(overlay, status.accepted if status else None, previous.reads_packed)
-    in_use = overlay.candidates if reads_packed else overlay.listed
-    unroutable = _unroutable(in_use, status) if status and phase == "Serving" else ()
+    unroutable = _unroutable(overlay.candidates, status) if status and phase == "Serving" else ()
     return OverlayResult(
         gateway=gateway,
         rendered=rendered,
@@ -199,7 +197,6 @@ def reconcile_overlay(
             settled=is_stored,
             cache=previous.cache,
             retained=previous.retained,
-            reads_packed=reads_packed,
         ),
         phase="Accepted" if unroutable else phase,
         unroutable=unroutable,
@@ -236,12 +233,6 @@ def _rejection_reason(status: GatewayStatus) -> str:
     """Return why the gateway rejected an overlay, or "" if it has accepted one since."""
     last, accepted = status.last_rejection, status.accepted
     return last.reason if last and (accepted is None or last.at > accepted.accepted_at) else ""
-
-
-def _reads_packed(overlay: Overlay, accepted: Loaded | None, before: bool | None) -> bool | None:
-    if overlay.packed is None or accepted is None or accepted.digest != overlay.digest:
-        return before
-    return accepted.candidates == len(overlay.candidates)
 
 
 def _unroutable(candidates: Iterable[Candidate], status: GatewayStatus) -> tuple[str, ...]:

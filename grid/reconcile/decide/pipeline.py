@@ -23,8 +23,6 @@ from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey
 from grid.reconcile.decide.overlays import OverlayResult, orphaned_overlays, render_overlays
 from grid.reconcile.decide.providers import evaluate_providers
 from grid.reconcile.decide.sharing import (
-    as_earlier_releases_see,
-    guard_egress,
     shared_candidates,
     sharing_warnings,
 )
@@ -81,7 +79,6 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
     providers = evaluate_providers(observed)
     local = [capacity for provider in providers for capacity in provider.capacities]
     shared = shared_candidates(local)
-    formerly_shared = shared_candidates(map(as_earlier_releases_see, local))
 
     actions: list[Action] = []
     admissions: dict[ProviderKey, ProviderAdmission] = {}
@@ -95,7 +92,7 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
         admitted = admit_providers(context, previous.providers, now)
         overlays = render_overlays(context, admitted, wall_time)
         actions += [overlay.write for overlay in overlays if overlay.write]
-        topologies = render_topologies(context, admitted, overlays, {**shared, **formerly_shared})
+        topologies = render_topologies(context, admitted, overlays, shared)
         actions += topologies.writes
         actions += network_status(network, overlays, summarise(context, topologies.statuses), wall_time)
         admissions |= admitted
@@ -117,6 +114,5 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
 
     overlay_states = {result.gateway.key: result.overlay_state for result in results}
     state = ReconcileState(admissions, overlay_states, configmaps, site_cache, spend)
-    own = [capacity for capacity in local if capacity.site == observed.site]
-    published = tuple(guard_egress(own, formerly_shared, observed.site_named(observed.site)))
+    published = tuple(capacity for capacity in local if capacity.site == observed.site)
     return Decision(tuple(actions), state, published, outcomes, gossip)

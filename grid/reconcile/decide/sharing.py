@@ -12,9 +12,7 @@ from dataclasses import replace
 
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.overlay import ADMISSION_ORDER
-from grid.crd.site import GridSite
 from grid.mesh.model import ProviderCapacity
-from grid.mesh.state_codec import EGRESS_GUARD
 from grid.scoring.offer import Freshness, Offer
 from grid.scoring.signals import BackendKind
 
@@ -59,7 +57,7 @@ def sharing_warnings(shared: SharedCandidates) -> dict[str, str]:
 
 def _effect_of_sharing(one: ProviderCapacity, other: ProviderCapacity) -> str:
     if other.network != one.network:
-        return f"in network {other.network}, which older gateways and manual routes cannot tell apart"
+        return f"in network {other.network}, which manual routes cannot tell apart"
     if one.external or other.external:
         return "so gateways must pass the constraints of both, and book both at one price"
     return "so gateways must pass the constraints of both"
@@ -67,30 +65,6 @@ def _effect_of_sharing(one: ProviderCapacity, other: ProviderCapacity) -> str:
 
 def _constraints(capacity: ProviderCapacity) -> tuple[object, ...]:
     return capacity.network, capacity.access, capacity.external, capacity.region, capacity.sovereignty_zone
-
-
-def routable_capacities(
-    heard: Sequence[ProviderCapacity], network: str
-) -> tuple[list[ProviderCapacity], list[str]]:
-    """Return a network's providers that are safe to route to, and a message for each model left out.
-
-    A model or tool is left out if an older site offers the same candidate in another network, because that
-    site could send the request to the wrong network.
-    """
-    own = {(each.site, each.provider): each for each in heard if each.network == network}
-    older = [each for each in heard if not each.scopes_routes] if len(own) < len(heard) else []
-    problems = []
-    for (_, name, site, _), same in shared_candidates(older).items():
-        keys = [(site, each.provider) for each in same if each.network == network]
-        if 0 < len(keys) < len(same):
-            why = "give it a routingClusterRef there, or upgrade that site"
-            problems.append(f"{name} at {site} is left out because another network has that candidate: {why}")
-            for key in keys:
-                models, tools = (
-                    tuple(n for n in names if n != name) for names in (own[key].models, own[key].tools)
-                )
-                own[key] = replace(own[key], models=models, tools=tools)
-    return list(own.values()), problems
 
 
 def with_shared_constraints(offers: Sequence[Offer]) -> tuple[Offer, ...]:
@@ -107,10 +81,10 @@ def with_shared_constraints(offers: Sequence[Offer]) -> tuple[Offer, ...]:
 
 
 def with_api_clusters(offers: tuple[Offer, ...]) -> tuple[Offer, ...]:
-    """Mark the offers whose upstream cluster name a paid API for the same model used up to release 0.9.0.
+    """Mark the offers whose upstream cluster name is also the `former_cluster` of an API for the same model.
 
     Each such offer gets the current cluster names of those APIs in `api_clusters`. An edge may have a price
-    under the old cluster name, which was meant for the API. The edge has to know this even while the API is
+    under the shared name, which is meant for the API. The edge has to know this even while the API is
     down or forbidden to it, or it would charge for the site's own server.
     """
     apis = defaultdict(set)
@@ -126,17 +100,12 @@ def with_api_clusters(offers: tuple[Offer, ...]) -> tuple[Offer, ...]:
     return tuple(told)
 
 
-def as_earlier_releases_see(capacity: ProviderCapacity) -> ProviderCapacity:
-    """Return *capacity* under the cluster name that operators up to 0.9.0 read from gossip."""
-    return replace(capacity, cluster=capacity.former_cluster) if capacity.former_cluster else capacity
-
-
 def serving_order(offer: Offer) -> tuple[int, bool, bool, bool, str]:
     """Return the sort key by which a site's gateway picks among the providers of one candidate."""
     return (
         ADMISSION_ORDER[offer.admission],
         offer.freshness is not Freshness.FRESH,
-        offer.older_site or not offer.overflow,
+        not offer.overflow,
         offer.category is BackendKind.API_PROVIDER,
         offer.provider,
     )
@@ -176,26 +145,3 @@ def _strictest(same: Sequence[Offer]) -> Iterator[Offer]:
             yield replace(offer, access=access, external=external, residence=residence)
         else:
             yield offer
-
-
-def guard_egress(
-    capacities: Iterable[ProviderCapacity], shared: SharedCandidates, site: GridSite | None
-) -> Iterator[ProviderCapacity]:
-    """Yield the providers to gossip, adding an access label to those that send data out of the zone.
-
-    These are external providers, such as paid APIs, that are not in *site*'s sovereignty zone, and the
-    providers that share a routing candidate with them. The label hides them from operators up to 0.2.0, which
-    place every provider in its site's zone but do enforce access labels.
-    """
-    zone = site.spec.sovereignty_zone if site else None
-
-    def leaves(capacity: ProviderCapacity) -> bool:
-        return bool(zone) and capacity.external and capacity.sovereignty_zone != zone
-
-    beside: set[str] = set()
-    for same in shared.values():
-        networks = {each.network for each in same if leaves(each)}
-        beside.update(each.provider for each in same if each.network in networks)
-    for each in capacities:
-        is_guarded = leaves(each) or each.provider in beside
-        yield replace(each, access=(*each.access, EGRESS_GUARD)) if is_guarded else each

@@ -195,7 +195,7 @@ def _open(
 
     *stamp* is the version that this leader last gossiped, or None in its first reconcile.
     """
-    table = SlotTable(observed.site, budgets.periods, budgets.counters())
+    table = SlotTable(observed.site, budgets.counters())
     table.load(stored.sites)
     sources = _load_sources(stored, budgets, table, unix_now)
     recovery = stored.recovery or SpendRecovery()
@@ -233,8 +233,8 @@ def _merge_peers(
 ) -> dict[str, SpendGossip]:
     """Merge the spend that other sites gossip into the ledger, and return that gossip by site."""
     peers = {}
-    for site, gossip, published_at in _gossiped(network, observed):
-        ledger.table.merge(site, gossip, published_at + observed.clock_offset_s)
+    for site, gossip in _gossiped(network, observed):
+        ledger.table.merge(site, gossip)
         ledger.receipts.merge(site, gossip)
         peers[site] = gossip
     return peers
@@ -348,15 +348,15 @@ def _reports(network: GridNetwork, observed: ObservedState) -> Iterator[SpendRep
         yield from (status.spend or ()) if status else ()
 
 
-def _gossiped(network: GridNetwork, observed: ObservedState) -> Iterator[tuple[str, SpendGossip, float]]:
-    """Yield (site, gossiped spend, time of publication) for the network's other GridSites.
+def _gossiped(network: GridNetwork, observed: ObservedState) -> Iterator[tuple[str, SpendGossip]]:
+    """Yield (site, gossiped spend) for the network's other GridSites.
 
     Any other site is ignored, because spend is never undone and a false report would stay for good.
     """
     name = network.metadata.name
     for site in (each.metadata.name for each in observed.sites_of(name)):
         if site != observed.site and (heard := observed.spend.get((name, site))):
-            yield site, *heard
+            yield site, heard
 
 
 def _fitting(tenants: set[str]) -> Iterator[str]:

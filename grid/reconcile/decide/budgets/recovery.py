@@ -1,7 +1,7 @@
 """Recover this site's earlier spend from its peers, after its ledger was lost or rolled back.
 
 Peers return two things. A *receipt* is an earlier leader's total with its time. An *echo* is the peer's slot
-for this site, which has no time; it is all that a peer of 0.3.0 returns. To either, the site adds only spend
+for this site, which has no time. To either, the site adds only spend
 that certainly came later, so the result stays a lower bound.
 """
 

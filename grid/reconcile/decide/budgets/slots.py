@@ -10,7 +10,6 @@ from typing import Final
 from grid.contract.status import MAX_MICRO_USD
 from grid.crd.spend import SiteSpend
 from grid.mesh.spend_codec import ALL_TIME, Amounts, SpendGossip, SpendKey, by_key, by_period
-from grid.reconcile.decide.budgets.periods import LAG_S, Period
 from grid.reconcile.decide.budgets.sources import MAX_ENTRIES
 
 MICRO_PER_CENT: Final = 10_000
@@ -24,43 +23,29 @@ class SlotTable:
 
     Attributes:
         site: The local site's name.
-        current: The current budget period of each tenant that has one.
         keys: The (period, tenant) of each spend total that the budget policy tracks.
         slots: The totals, by site and then by (period, tenant).
-        marks: For a site that gossips no periods, its first all-time total in each period.
     """
 
     site: str
-    current: Mapping[str, Period]
     keys: Collection[SpendKey]
     slots: defaultdict[str, dict[SpendKey, int]] = field(default_factory=lambda: defaultdict(dict))
-    marks: defaultdict[str, dict[SpendKey, int]] = field(default_factory=lambda: defaultdict(dict))
 
     def load(self, stored: Iterable[SiteSpend]) -> None:
         for each in stored:
             self.slots[each.site] = by_key({**(each.periods or {}), ALL_TIME: each.micro_usd})
-            self.marks[each.site] = by_key(each.period_starts or {})
 
     def raise_to(self, site: str, key: SpendKey, micro_usd: int) -> None:
         micro_usd = min(MAX_MICRO_USD, micro_usd)
         if self.slots[site].get(key, 0) < micro_usd:
             self.slots[site][key] = micro_usd
 
-    def merge(self, site: str, gossip: SpendGossip, published_at: float) -> None:
+    def merge(self, site: str, gossip: SpendGossip) -> None:
         """Merge the spend that a peer gossips, both its own and its copies of third sites' spend."""
         for origin, cents in (*gossip.held.items(), (site, gossip.cents)):
             if origin != self.site:
                 for key, micro_usd in self.in_use(cents):
                     self.raise_to(origin, key, micro_usd)
-        if gossip.extended:
-            return
-        # An older operator gossips only all-time totals. Its spend in the current period is estimated as the
-        # growth since the first total that it published in that period.
-        for (_, tenant), micro_usd in self.in_use(gossip.cents):
-            if (period := self.current.get(tenant)) and published_at - LAG_S in period:
-                key = (period.name, tenant)
-                mark = self.marks[site].setdefault(key, self.slots[site].get((ALL_TIME, tenant), 0))
-                self.raise_to(site, key, micro_usd - mark)
 
     def in_use(self, cents: Amounts) -> Iterator[tuple[SpendKey, int]]:
         """Yield gossiped spend in millionths of a dollar, for the tracked tenants and periods only."""
@@ -70,7 +55,7 @@ class SlotTable:
         """Return the spend totals of other sites, in cents by site, that this site relays in its gossip.
 
         They are the totals that the live *peers* may be missing: a site's own totals if it gossips lower
-        ones, the per-period totals of a site that gossips no periods, and the totals of sites that are gone.
+        ones, and the totals of sites that are gone.
         If not all fit, each *turn* begins with a different one of the sites that are gone.
         """
         held: dict[str, Amounts] = {site: {} for site, gossip in peers.items() if gossip.is_recovering}
@@ -110,14 +95,9 @@ class SlotTable:
         """
         kept, room = [], MAX_ENTRIES
         for site in sorted(self.slots, key=lambda site: (site != self.site, site)):
-            marks = {key: mark for key, mark in self.marks[site].items() if key in self.keys}
-            room -= len(self.slots[site]) + len(marks)
+            room -= len(self.slots[site])
             if self.slots[site] and (site == self.site or room >= 0):
                 periods = by_period(self.slots[site])
-                all_time, starts = periods.pop(ALL_TIME, {}), by_period(marks)
-                kept.append(
-                    SiteSpend(
-                        site=site, micro_usd=all_time, periods=periods or None, period_starts=starts or None
-                    )
-                )
+                all_time = periods.pop(ALL_TIME, {})
+                kept.append(SiteSpend(site=site, micro_usd=all_time, periods=periods or None))
         return tuple(kept)

@@ -62,7 +62,7 @@ class NetworkSummary:
 def summarise(context: NetworkContext, topologies: Sequence[Mapping[str, Any]]) -> NetworkSummary:
     """Collect a network's site states and warnings for its status."""
     observed, network = context.observed, context.network
-    problems = [*context.withheld, *policy.spec_warnings(network, observed.namespace)]
+    problems = list(policy.spec_warnings(network, observed.namespace))
     if observed.site not in context.site_states:
         problems.append(f"the operator's own GridSite {observed.site} does not exist")
     problems += [f"{name}: {'; '.join(errors)}" for name, errors in observed.unreadable.items()]
@@ -193,7 +193,7 @@ def network_conditions(
     yield ConditionUpdate(
         "ConsumerSitesKnown", not lost, "GridSiteMissing" if lost else "AllKnown", join_names(lost)
     )
-    yield candidates_bounded(outcomes, summary.topologies)
+    yield candidates_bounded(outcomes)
     duplicates = sorted({name for outcome in outcomes for name in outcome.rendered.duplicates})
     same = "omitted as duplicates of the same model, site and routingClusterRef: " if duplicates else ""
     reason = "DuplicateProviders" if duplicates else "AllDistinct"

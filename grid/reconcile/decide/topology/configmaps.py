@@ -13,7 +13,6 @@ from grid.contract.names import OVERLAY_PREFIX, label_value
 from grid.contract.topology import TOPOLOGY_KEY, TOPOLOGY_V1ALPHA1, Topology, fit_topology
 from grid.crd.network import GridNetwork
 from grid.reconcile.actions import RemoveOverlay, WriteTopology
-from grid.reconcile.decide.bounds import ROUTES_PACKED
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey
 from grid.reconcile.decide.overlays import OverlayResult
@@ -81,7 +80,7 @@ class NetworkTopologies:
             message = "; ".join(why for _, why in problems[:_PROBLEMS_SHOWN])
             self.report(target, "Error", problems[0][0], message)
         else:
-            self.report(target, "Rendered", ROUTES_PACKED if packed else "")
+            self.report(target, "Rendered", "RoutesPacked" if packed else "")
 
     def report(self, target: TopologyTarget, phase: str, reason: str = "", message: str = "") -> None:
         status = {

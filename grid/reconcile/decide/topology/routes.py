@@ -5,18 +5,15 @@ Drained and unhealthy providers keep their routes, because an edge may still use
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
-from dataclasses import replace
+from collections.abc import Iterable, Mapping
 from urllib.parse import urlsplit
 
 from msgspec import structs
 
-from grid.contract.digest import stable_id
 from grid.contract.inference import without_endpoint
 from grid.contract.names import LABEL_ONLY_SITE
-from grid.contract.overlay import Admission
 from grid.contract.spending import BackendSpending
-from grid.contract.topology import SHARED_ROUTE, ProviderRoute
+from grid.contract.topology import ProviderRoute
 from grid.crd.provider import InferenceProvider
 from grid.mesh.addresses import join
 from grid.mesh.model import ProviderCapacity
@@ -39,11 +36,8 @@ def provider_routes(
     providers = {provider.metadata.name: provider for provider in observed.providers}
     offers: list[Offer] = []
     callers: set[str] = set()
-    taken_ids: set[str] = set()
     for capacity in context.local:
         admission = admissions.get(key_of(capacity))
-        if admission:
-            taken_ids.update(offer.stable_id for offer in admission.offers)
         if capacity.site == observed.site and admission and not capacity.has_invalid_settings:
             provider = providers[capacity.provider]
             allowed = allowed_sites(context, provider)
@@ -55,8 +49,7 @@ def provider_routes(
             offers += admission.offers
     draft.callers = tuple(site_identities(context, callers))
     served = [offer for offer in offers if _cluster(offer.provider) in draft.clusters]
-    chosen = _serving_offers(served, offers)
-    for route_id, offer in (chosen | _former_routes(served, chosen, taken_ids)).items():
+    for route_id, offer in _serving_offers(served, offers).items():
         networks = {
             each.network for each in shared.get((offer.kind, offer.name, observed.site, offer.cluster), ())
         }
@@ -99,33 +92,6 @@ def _serving_offers(served: Iterable[Offer], offered: Iterable[Offer]) -> dict[s
         if not offer.access or offer.stable_id not in unrestricted:
             chosen.setdefault(offer.stable_id, offer)
     return chosen
-
-
-def _former_routes(
-    served: Iterable[Offer], chosen: Mapping[str, Offer], taken_ids: Container[str]
-) -> dict[str, Offer]:
-    """Return the extra routes, by candidate id, that let edges up to 0.9.0 reach this site's paid APIs.
-
-    Those edges ask for a paid API under the site's shared cluster name. If one of the site's own servers has
-    the same candidate id, it keeps the route, because newer edges count its responses as free. While that
-    server is down or drained, older edges get a separate route to the API.
-    """
-    apis = [_under_former_cluster(offer) for offer in served if offer.former_cluster]
-    routes = {}
-    for former_id, api in _serving_offers(apis, apis).items():
-        own = chosen.get(former_id)
-        if former_id not in taken_ids:
-            # The own server may just have been deleted, and edges may still ask for it. The same route under
-            # both ids tells the gateway that the plain id leads to an API, so that it refuses those edges.
-            routes[former_id] = api
-        if own is None or own.admission is Admission.NONE:
-            routes[SHARED_ROUTE + former_id] = api
-    return routes
-
-
-def _under_former_cluster(offer: Offer) -> Offer:
-    former_id = stable_id(offer.kind, offer.name, offer.place.site, offer.former_cluster)
-    return replace(offer, cluster=offer.former_cluster, stable_id=former_id)
 
 
 def _cluster(provider: str) -> str:

@@ -110,25 +110,6 @@ def test_a_ledger_of_0_2_0_keeps_its_totals_when_a_period_is_set_and_removed():
     assert mesh.run() == [9]
 
 
-def test_the_periods_of_an_older_peer_are_inferred_shared_and_returned_after_its_upgrade():
-    mesh = Mesh("monthly", names="abc", c={"old": True})
-    mesh.spend("c", 6)
-    mesh.run()
-    mesh.cut = {"b"}
-    assert mesh.run(MIDNIGHT + 60)[:2] == [0, 0]
-    mesh.spend("c", 2)
-    assert mesh.run()[:2] == [2, 0]
-    mesh.cut = set()
-    assert mesh.run()[:2] == [2, 2]
-    old = mesh.sites["c"].stored
-    sites = tuple(each.model_copy(update={"periods": None}) for each in old.sites)
-    mesh.restart_operator("c", old.model_copy(update={"sites": sites}))
-    mesh.sites["c"].old = False
-    mesh.run()
-    mesh.spend("c", 1)
-    assert mesh.run() == [3, 3, 3]
-
-
 @pytest.mark.parametrize("extension", [1, [], {"periods": {"p": {"acme": -1}}}, {"periods": 1}, {"other": 1}])
 def test_an_unknown_trailing_field_leaves_the_all_time_spend(extension):
     state = msgpack.encode([1, [], [], {}, [], {"acme": 7}, extension])
@@ -140,6 +121,6 @@ def test_release_0_2_0_reads_the_all_time_spend_of_a_state_with_periods():
     mesh.spend("a", 2)
     mesh.run()
     script = "import sys, grid.mesh.lanes as l; print(l.read_state(sys.stdin.buffer.read(), 'a').spend['acme'].value)"
-    env = {**os.environ, "PYTHONPATH": str(release.source("0.2.0")), "PYTHONSAFEPATH": "1"}
+    env = {**os.environ, "PYTHONPATH": str(release.source(release.NEWEST)), "PYTHONSAFEPATH": "1"}
     state = mesh.sites["a"].state(mesh.now)
     assert subprocess.check_output([sys.executable, "-c", script], input=state, env=env) == b"200\n"

@@ -1,12 +1,8 @@
 """Residency, external egress and network isolation, from the resources to the overlays and routes."""
 
 import json
-import os
-import subprocess
-import sys
 from dataclasses import replace
 
-import msgspec
 import pytest
 
 from grid.contract.names import LABEL_AUTO_DISCOVERED
@@ -17,7 +13,6 @@ from grid.mesh.state_codec import decode_capacities, encode_capacities
 from tests.grid.kit.gossiped_providers import publish, receive
 from tests.grid.kit.observed_states import NOW, capacity, lab, provider_site, settle, with_provider
 from tests.grid.kit.resources import gateway, network, provider, site
-from tests.kit import release
 
 pytestmark = pytest.mark.slow
 
@@ -152,35 +147,7 @@ def test_a_candidate_of_two_networks_is_reported_and_matches_no_route_of_an_olde
         assert f"in network {other}" in complaint(found, "SpecHonoured")
 
 
-@pytest.mark.parametrize(
-    ("fields", "models"), [(19, ["alone"]), (None, ["alone", "shared"])], ids=["0.2.0", "now"]
-)
-def test_a_candidate_of_two_networks_at_an_older_site_is_left_out(fields, models):
-    heard = []
-    for name, offered in (("production", ("alone", "shared")), ("research", ("shared",))):
-        (record,) = msgspec.msgpack.decode(encode_capacities([capacity(provider=name, models=offered)], NOW))
-        heard += decode_capacities(msgspec.msgpack.encode([record[:fields]]), name, EAST, 0, NOW)
-    world, _ = settle(lab(*heard))
-    assert [each.name for each in world.stored[0].overlay.candidates] == models
-    assert (f"shared at {EAST} is left out" in complaint(world.networks[0], "SpecHonoured")) is bool(fields)
-
-
-@pytest.mark.parametrize(
-    ("version", "module"), [("0.1.0", "grid.reconcile.told"), ("0.2.0", "grid.mesh.state_codec")]
-)
-def test_older_operators_read_a_provider_that_leaves_the_zone_as_restricted(tmp_path, version, module):
-    providers = (
-        provider("own", "a"),
-        provider("inside", "b", **API, **EU),
-        provider("outside", "c", **API),
-        provider("beside", "c"),
-    )
-    source = (
-        f"import sys, msgspec, {module} as codec\n"
-        "records = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=list[codec._Record])\n"
-        "print(*[f'{each.provider}:{len(each.access)}' for each in records])"
-    )
-    env = os.environ | {"PYTHONPATH": str(release.source(version))}
-    records = encode_capacities(east(*providers)[1].published, NOW)
-    seen = subprocess.check_output([sys.executable, "-c", source], input=records, env=env, cwd=tmp_path)
-    assert seen.split() == [b"beside:1", b"inside:0", b"outside:1", b"own:0"]
+def test_the_access_label_that_0_12_0_adds_to_a_paid_api_does_not_hide_it():
+    guarded = capacity(access=(("grid.praxis-proxy.io/external-egress", "allow"),))
+    heard = decode_capacities(encode_capacities([guarded], NOW), "production", EAST, 0, NOW)
+    assert [each.site for each in settle(lab(*heard))[0].stored[0].overlay.candidates] == [EAST]

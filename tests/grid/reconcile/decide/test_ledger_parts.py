@@ -6,7 +6,7 @@ from datetime import datetime
 import pytest
 
 from grid.contract.status import SpendReport
-from grid.crd.spend import SpendRecovery, SpendSource
+from grid.crd.spend import SiteSpend, SpendRecovery, SpendSource
 from grid.mesh.spend_codec import ALL_TIME, Receipt, SpendGossip, Stamp
 from grid.reconcile.decide.budgets.history import SpendHistory
 from grid.reconcile.decide.budgets.periods import Period, period_at
@@ -29,7 +29,7 @@ def history(spent=None, **read_since):
 
 def slots(keys=(EVER, TODAY), **sites):
     """Return the table of the site `here`, from cents by site."""
-    table = SlotTable("here", {"acme": PERIOD}, set(keys))
+    table = SlotTable("here", set(keys))
     for site, cents in sites.items():
         table.slots[site] = {key: int(amount * CENT) for key, amount in cents.items()}
     return table
@@ -170,17 +170,8 @@ def test_a_periods_spend_is_taken_back_but_not_reported_twice():
 def test_gossip_only_raises_the_slots_of_other_sites():
     table = slots(west={EVER: 9})
     held = {"here": {EVER: 5}, "west": {EVER: 5, TODAY: 2, (ALL_TIME, "unknown"): 1}}
-    table.merge("east", SpendGossip({EVER: 3, TODAY: 0}, held, extended=True), 1500)
+    table.merge("east", SpendGossip({EVER: 3, TODAY: 0}, held, extended=True))
     assert table.slots == slots(west={EVER: 9, TODAY: 2}, east={EVER: 3}).slots
-
-
-def test_an_old_operators_period_counts_from_its_first_total_after_15_s():
-    table = slots()
-    for published_at, cents in [(1014, 1), (1015, 3), (1500, 10)]:
-        stored, table = table.stored(), slots()
-        table.load(stored)
-        table.merge("east", SpendGossip({EVER: cents}), published_at)
-    assert table.slots["east"][TODAY] == 7 * CENT
 
 
 @pytest.mark.parametrize(
@@ -216,10 +207,17 @@ def test_old_periods_go_except_this_sites_latest():
 
 
 @pytest.mark.parametrize(
-    ("room", "kept"), [(1, ["here"]), (3, ["here"]), (4, ["here", "east"]), (9, ["here", "east", "west"])]
+    ("room", "kept"), [(1, ["here"]), (2, ["here"]), (3, ["here", "east"]), (9, ["here", "east", "west"])]
 )
 def test_a_full_status_keeps_this_sites_slots_first(monkeypatch, room, kept):
     monkeypatch.setattr("grid.reconcile.decide.budgets.slots.MAX_ENTRIES", room)
     table = slots(here={EVER: 1, TODAY: 1}, east={EVER: 1}, idle={}, west={EVER: 1})
-    table.marks["east"][TODAY] = 0
     assert [each.site for each in table.stored()] == kept
+
+
+def test_a_stored_ledger_with_period_starts_keeps_its_totals():
+    periods = {TODAY[0]: {"acme": 2}}
+    stored = {"site": "east", "microUsd": {"acme": 5}, "periods": periods, "periodStarts": periods}
+    table = slots()
+    table.load([SiteSpend.model_validate(stored)])
+    assert table.slots["east"] == {EVER: 5, TODAY: 2}

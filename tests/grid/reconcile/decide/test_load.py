@@ -160,12 +160,6 @@ def test_one_sample_counts_once():
         pytest.param({}, {}, (True, 1), id="the first by name"),
         pytest.param(FULL, {}, (True, 2), id="the open one"),
         pytest.param({"drain": Drain.EXISTING_ONLY}, FULL, (True, 2), id="a busy one before a drained one"),
-        pytest.param(
-            {"drain": Drain.EXISTING_ONLY, "scopes_routes": False},
-            FULL | {"scopes_routes": False},
-            (False, 1),
-            id="an older site would use the drained one",
-        ),
     ],
 )
 def test_a_shared_candidate_describes_the_provider_in_use(first, second, expected):

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 from dataclasses import replace
 
 import pytest
@@ -24,7 +21,6 @@ from grid.reconcile.decide.spend import NetworkSpend, budget_statuses, network_s
 from grid.swim.messages import Lane
 from tests.grid.kit.observed_states import NOW, lab, settle
 from tests.grid.kit.resources import gateway, network
-from tests.kit import release
 
 USD = 1_000_000
 
@@ -62,7 +58,7 @@ def collect(observed, ledger, *reports):
 
 
 def says(site, cents):
-    return {("production", site): (SpendGossip({(ALL_TIME, "acme"): cents}, {"edge-control": {}}), NOW)}
+    return {("production", site): SpendGossip({(ALL_TIME, "acme"): cents}, {"edge-control": {}})}
 
 
 def shown(observed):
@@ -183,17 +179,6 @@ def test_changed_spend_is_gossiped_at_the_pace_of_metrics() -> None:
     assert not list(publisher.due([], LocalSiteInfo(), 2, MIN_PUBLISH_S / 2))
     state = dict(publisher.due([], LocalSiteInfo(), 2, MIN_PUBLISH_S))[Lane.STATE]
     assert read_state(state, "east").spend["acme"].slots == {"east": 7}
-
-
-@pytest.mark.slow
-def test_the_released_parser_accepts_an_overlay_that_names_tenants() -> None:
-    text = settle(world(cap=0))[0].stored[0].text
-    assert '"exhausted_tenants": ["acme", "globex"]' in text
-    script = "import sys; from grid.contract.parse import parse; print(hasattr(parse(sys.stdin.buffer.read()), 'exhausted_tenants'))"
-    env = {**os.environ, "PYTHONPATH": str(release.source("0.1.0")), "PYTHONSAFEPATH": "1"}
-    assert (
-        subprocess.check_output([sys.executable, "-c", script], input=text, env=env, text=True) == "False\n"
-    )
 
 
 def test_a_status_that_lacks_only_its_recovery_is_not_written_again() -> None:

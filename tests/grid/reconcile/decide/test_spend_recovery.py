@@ -351,7 +351,7 @@ def test_an_operator_that_keeps_restarting_grows_no_ledger_without_bound():
 
 
 @pytest.mark.slow
-def test_release_0_3_0_reads_a_state_with_receipts():
+def test_the_last_release_reads_a_state_with_receipts():
     mesh = Mesh("daily")
     mesh.spend("a", 1)
     mesh.spend("b", 2)
@@ -365,7 +365,7 @@ def test_release_0_3_0_reads_a_state_with_receipts():
         "import sys; from grid.mesh.spend_codec import read_spend;"
         "spend = read_spend(sys.stdin.buffer.read()); print((spend.cents, spend.held))"
     )
-    env = {**os.environ, "PYTHONPATH": str(release.source("0.3.0")), "PYTHONSAFEPATH": "1"}
+    env = {**os.environ, "PYTHONPATH": str(release.source(release.NEWEST)), "PYTHONSAFEPATH": "1"}
     printed = subprocess.check_output([sys.executable, "-c", script], input=state, env=env)
     assert ast.literal_eval(printed.decode()) == (gossip.cents, gossip.held)
 

@@ -8,7 +8,6 @@ import pytest
 
 from grid.contract.digest import stable_id
 from grid.contract.names import api_cluster
-from grid.contract.topology import SHARED_ROUTE
 from grid.crd.network import read_network
 from grid.crd.site import read_site
 from grid.mesh.model import Drain
@@ -241,7 +240,7 @@ def api_routes(*providers):
     world, decision = settle(provider_cluster(*providers))
     backends = {each["candidate_id"]: each["cluster"] for each in stored(world, ROUTES)["routes"]}
     ids = {name: stable_id("inference_model", "m", EAST, f"gateway-{EAST}{name}") for name in ("", "-vendor")}
-    named = {"site": ids[""], "api": ids["-vendor"], "older edges": SHARED_ROUTE + ids[""]}
+    named = {"site": ids[""], "api": ids["-vendor"]}
     found = {
         name: backends[each].removeprefix("backend-") for name, each in named.items() if each in backends
     }
@@ -254,16 +253,16 @@ VENDOR = provider("vendor", "m", backendKind="api_provider")
 @pytest.mark.parametrize(
     ("others", "expected"),
     [
-        pytest.param([], {"site": "vendor", "api": "vendor", "older edges": "vendor"}, id="alone"),
+        pytest.param([], {"api": "vendor"}, id="alone"),
         pytest.param([provider("own", "m")], {"site": "own", "api": "vendor"}, id="beside a server"),
         pytest.param(
             [provider("own", "m", trafficPolicy={"drain": "all"})],
-            {"site": "own", "api": "vendor", "older edges": "vendor"},
+            {"site": "own", "api": "vendor"},
             id="beside a drained server",
         ),
     ],
 )
-def test_a_paid_api_has_its_own_route_and_older_edges_still_reach_it(others, expected):
+def test_a_paid_api_has_its_own_route(others, expected):
     assert api_routes(VENDOR, *others)[0] == expected
 
 
