@@ -99,11 +99,13 @@ def _preflight(lab: LocatedLab, prepared: PreparedPlan, note: Callable[[str], No
     _warn_about_inotify(prepared, note)
     _warn_about_ports(prepared, note)
     _warn_about_sizes(prepared, note)
-    if traits_of(prepared.plan.runtime).uses_loopback and not prepared.partial:
+    if traits_of(prepared.plan.runtime).uses_loopback:
         with IMPORT_LOCK:
             from forge.host.embedded.name_checks import network_warnings
+            from forge.host.embedded.supervisor_version import require_supported_supervisor
 
-        for warning in network_warnings(spec, lab.state_dir):
+        require_supported_supervisor(lab.state_dir)
+        for warning in () if prepared.partial else network_warnings(spec):
             note(WarningNote(warning))
 
 

@@ -16,11 +16,14 @@ import pytest
 import yaml
 from kubernetes import client, config
 
+from forge.embedded.process import wire
 from tests.forge.kit import two_clusters
+from tests.forge.kit.processes import is_gone
 from tests.forge.kit.runtime_labs import write_lab
 from tests.kind.fixtures import node_for_releases, use_test_node
 from tests.kit import release
 from tests.kit.backends import free_port
+from tests.kit.eventually import eventually
 from tests.kit.images import python_image
 
 pytestmark = pytest.mark.slow
@@ -48,10 +51,17 @@ class Checkout:
     def forge(self, *arguments: str):
         return json.loads(self.output(*arguments, "--output", "json"))["data"]
 
-    def output(self, *arguments: str) -> str:
+    def restart_old_supervisor(self) -> None:
+        """Check that `up` refuses the supervisor, and follow its advice."""
+        error = json.loads(self.output("up", "--output", "json", code=1))["data"]
+        assert (error["code"], "`praxis-forge stop`" in error["hint"]) == ("FG0506", True)
+        self.forge("stop")
+        self.forge("start")
+
+    def output(self, *arguments: str, code: int = 0) -> str:
         argv = [self.python, "-m", "forge", *arguments]
         done = subprocess.run(argv, cwd=self.lab, env=self.env, capture_output=True, timeout=500, check=False)
-        assert done.returncode == 0, (done.stdout + done.stderr).decode()
+        assert done.returncode == code, (done.stdout + done.stderr).decode()
         return done.stdout.decode()
 
     def api(self, cluster: str) -> client.ApiClient:
@@ -110,11 +120,14 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
         assert {"secrets/token/value", "runtime/certs/echo/tls.key"} <= keys.keys()
 
         checkout.upgrade()
+        is_restarted = runtime == "embedded" and version != release.NEWEST
+        if is_restarted:
+            checkout.restart_old_supervisor()
         checkout.forge("up")
 
         assert checkout.object_ids() == objects
         assert checkout.keys_and_secrets() == keys
-        assert checkout.forge("evidence", "diff")["differences"] == []
+        assert is_restarted or checkout.forge("evidence", "diff")["differences"] == []
         assert checkout.forge("plan")["changes"] == []
         assert two_clusters.said(port) == "door > west > east"
         with checkout.api("east") as api:  # kubectl needs this, and the release loads it on first use
@@ -158,6 +171,9 @@ def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(ver
         checkout.forge("evidence", "mark")
 
         checkout.upgrade()
+        if version != release.NEWEST:
+            checkout.restart_old_supervisor()
+            checkout.forge("evidence", "mark")
         assert checkout.forge("plan")["changes"] == []
         checkout.forge("up")
         assert checkout.forge("evidence", "diff")["differences"] == []
@@ -221,3 +237,23 @@ def test_a_released_supervisor_goes_on_working_while_its_source_is_replaced(tmp_
         assert call_db() == "served"
     finally:
         checkout.forge("down")
+
+
+@pytest.mark.parametrize("version", ["0.5.0", pytest.param("0.11.0", marks=pytest.mark.long)])
+def test_down_ends_a_supervisor_that_is_too_old(version, tmp_path) -> None:
+    checkout = Checkout(tmp_path, version, {"FORGE_RUNTIME": "embedded"})
+    checkout.lab = tmp_path / "shop"
+    checkout.lab.mkdir()
+    service = {"image": "idle:1", "network": "environment", "args": ["sleep", "600"]}
+    services = [{"name": name, **service} for name in ("web", "db")]
+    network = {"links": [{"between": ["web", "db"], "delay": "10ms"}]}
+    write_lab(checkout.lab, images=[{"name": "idle:1", "process": []}], services=services, network=network)
+    try:
+        checkout.forge("up")
+        supervisor = wire.listener_pid(wire.SupervisorPaths(checkout.lab / ".forge/runtime/.supervisor"))
+        checkout.upgrade()
+        for command in (("plan",), ("fault", "refuse", "db")):
+            assert "FG0506" in checkout.output(*command, "--output", "json", code=1)
+    finally:
+        checkout.forge("down")
+    eventually(lambda: is_gone(supervisor))

@@ -1,8 +1,4 @@
-"""Field selectors: the selectable fields of each kind, and matching against them.
-
-A daemon of the previous release imports this module lazily, possibly after an in-place upgrade, so its path
-and `matcher` must not be renamed.
-"""
+"""Field selectors: the selectable fields of each kind, and matching against them."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -33,6 +33,9 @@ _RESPONSE_S = 30.0
 
 _START_S = 60.0
 
+_FOR_ANY_DAEMON = ("list", "stop", "remove", "end")
+"""The requests that every daemon knows. They are all that `stop` and `down` need."""
+
 
 class SupervisorClient:
     """A client for the supervisor daemon that runs a lab's services and keeps its state in *folder*.
@@ -43,7 +46,27 @@ class SupervisorClient:
 
     def __init__(self, folder: Path) -> None:
         self._files = wire.SupervisorPaths(folder)
-        self._unknown_requests: set[str] = set()
+        self._is_supported = False
+
+    def require_supported(self) -> None:
+        """Raise OperationFailed FG0506 if a daemon runs that is too old for this Forge."""
+        if self._is_supported:
+            return
+        answer = self._send({"op": "calls"})
+        if answer is None:
+            return
+        if "error" in answer and answer["error"]["code"] != "FG0506":
+            raise wire.decode_error(answer["error"])
+        # All daemons speak the same protocol, so that `stop` can end them. Only their reports differ.
+        if "reads" not in answer.get("ok", ()):
+            raise OperationFailed(
+                "FG0506",
+                "this lab's supervisor is too old",
+                why="a Forge before 0.12.0 started it",
+                hint="run `praxis-forge stop`, and then `praxis-forge start`; the lab keeps its data",
+                changed=False,
+            )
+        self._is_supported = True
 
     def statuses(self) -> list[ProcessStatus]:
         """List all processes, reading the on-disk records if no daemon is running."""
@@ -82,13 +105,7 @@ class SupervisorClient:
 
         Returns False if another lab's daemon has reserved it.
         """
-        try:
-            return bool(self._change({"op": "reserve", "name": subnet}, scope))
-        except OperationFailed as error:
-            if error.code != "FG0506":
-                raise
-            # The daemon of an older Forge does not know this request. Its lab already uses the range.
-            return True
+        return bool(self._change({"op": "reserve", "name": subnet}, scope))
 
     def start_again(self, name: str, scope: str) -> None:
         """Start a stopped process with the command and environment of its last run.
@@ -137,8 +154,7 @@ class SupervisorClient:
         """Return the daemon's report on the network delays, loss and cuts between services.
 
         With *reload*, the daemon first rereads the file that lists them. See `Switch.report` for the content.
-        Returns None if no daemon is running. A daemon that is too old for this request causes OperationFailed
-        with code FG0506.
+        Returns None if no daemon is running.
         """
         raw = self._request({"op": "links", "reload": reload})
         return None if raw is None else dict(raw["ok"])
@@ -147,7 +163,7 @@ class SupervisorClient:
         """Return the traffic between a service and this machine that a network fault would not affect.
 
         *is_cut* means a partition, as opposed to a delay or loss. See `Switch.host_survey` for the content.
-        Returns None if no daemon is running. The daemon of an older Forge raises FG0506.
+        Returns None if no daemon is running.
         """
         raw = self._request({"op": "host_survey", "name": name, "is_cut": is_cut})
         return None if raw is None else dict(raw["ok"])
@@ -155,36 +171,25 @@ class SupervisorClient:
     def calls(self) -> dict[str, Any] | None:
         """Return `Switch.calls`, with the daemon's `pid` and each service's bound `ports` added.
 
-        Returns None if no daemon runs, or the daemon is too old.
+        Returns None if no daemon runs.
         """
-        raw = self._request_if_known({"op": "calls"})
+        raw = self._request({"op": "calls"})
         return None if raw is None else dict(raw["ok"])
 
     def export(self, name: str, addresses: Sequence[tuple[str, int]]) -> None:
-        """Have the daemon relay this machine's connections to a service's addresses, unless it is too old."""
-        self._request_if_known({"op": "export", "name": name, "addresses": addresses})
-
-    def _request_if_known(self, request: dict[str, Any]) -> Mapping[str, Any] | None:
-        """Send a request that the daemon of an older Forge does not know. That daemon gives None."""
-        try:
-            return None if request["op"] in self._unknown_requests else self._request(request)
-        except OperationFailed as error:
-            if error.code != "FG0506":
-                raise
-            # The daemon would log an error for every further one.
-            self._unknown_requests.add(request["op"])
-            return None
+        """Have the daemon relay this machine's connections to a service's addresses."""
+        self._request({"op": "export", "name": name, "addresses": addresses})
 
     def bindings(self, name: str, *, offers_ports: bool = False) -> dict[str, Any] | None:
         """Return the daemon's data on which TCP ports a service has bound, to tell where it listens.
 
-        See `Network.bindings` for the content. Returns None if no daemon runs, the daemon is too old, the
-        service is not running, or the daemon cannot see all of the service's sockets.
+        See `Network.bindings` for the content. Returns None if no daemon runs, the service is not running,
+        or the daemon cannot see all of the service's sockets.
 
         With *offers_ports*, the daemon first makes the service's ports reachable on the machine's localhost,
         where those port numbers have become free.
         """
-        raw = self._request_if_known({"op": "bindings", "name": name, "offers_ports": offers_ports})
+        raw = self._request({"op": "bindings", "name": name, "offers_ports": offers_ports})
         return dict(raw["ok"]) if raw and raw["ok"] else None
 
     def halt(self) -> None:
@@ -246,8 +251,16 @@ class SupervisorClient:
         Returns None if no daemon is listening, or it closes the connection without responding. Raises
         OperationFailed on a timeout, and the daemon's own error if the request fails.
         """
+        if request["op"] not in _FOR_ANY_DAEMON:
+            self.require_supported()
+        raw = self._send(request, wait_s)
+        if raw is not None and "error" in raw:
+            raise wire.decode_error(raw["error"])
+        return raw
+
+    def _send(self, request: dict[str, Any], wait_s: float = 0.0) -> dict[str, Any] | None:
         try:
-            raw = self._exchange({"protocol": wire.PROTOCOL, **request}, wait_s)
+            return self._exchange({"protocol": wire.PROTOCOL, **request}, wait_s)
         except TimeoutError as error:
             pid = wire.listener_pid(self._files)
             why = f"process {pid or '?'} did not respond within {wait_s + _RESPONSE_S:g} s"
@@ -256,9 +269,6 @@ class SupervisorClient:
             return None
         except OSError as error:
             raise _unreachable(str(error)) from error
-        if raw is not None and "error" in raw:
-            raise wire.decode_error(raw["error"])
-        return raw
 
     def _exchange(self, request: dict[str, Any], wait_s: float) -> dict[str, Any] | None:
         peer = wire.connect(self._files, wait_s + _RESPONSE_S)

@@ -22,8 +22,7 @@ from typing import Any
 from forge.embedded.process import exec_server, wire
 from forge.embedded.process.faults.switch import Switch
 from forge.embedded.process.hosts import Host, Names, service_names
-from forge.embedded.process.kernel import members, orphans
-from forge.embedded.process.kernel.socket_calls import take_descriptor
+from forge.embedded.process.kernel import orphans
 from forge.embedded.process.network.lab_network import Network, Role
 from forge.embedded.process.network.reservation import Reservation
 from forge.embedded.process.spec import ProcessSpec, ProcessStatus, to_json
@@ -137,7 +136,7 @@ class SupervisorDaemon:
                 return None if status is None else to_json(status)
             case "command":
                 command = asdict(self._supervisor.command(request["name"], request["argv"]))
-                return command | {"filtered": self._network.takes_commands(request["name"]), "runs": True}
+                return command | {"filtered": self._network.takes_commands(request["name"])}
             case "probe":
                 ended = await self._supervisor.execute(request["name"], request["argv"], request["timeout_s"])
                 return ended.code
@@ -145,8 +144,6 @@ class SupervisorDaemon:
                 return await self._exec(request, client)
             case "host_survey" | "links" | "calls" | "export" | "bindings":
                 return self._dispatch_network(request)
-            case "adopt":
-                return self._adopt(request["name"], request["pid"], request["fd"])
             case "end":
                 return self._end()
             case _:
@@ -182,7 +179,7 @@ class SupervisorDaemon:
     def _links(self, *, reload: bool) -> dict[str, object]:
         if reload:
             self._switch.reload()
-        return self._switch.report() | {"resolves_names": True}
+        return self._switch.report()
 
     def _calls(self) -> dict[str, Any]:
         report = self._switch.calls()
@@ -196,18 +193,6 @@ class SupervisorDaemon:
             raise unknown_process(request["name"])
         adopt = partial(self._network.adopt, status.name, role=Role.COMMAND)
         return await exec_server.run(request, status.pid, adopt, client)
-
-    def _adopt(self, name: str, pid: int, listener: int) -> None:
-        """Make a `service exec` command with PID *pid* part of the service *name*.
-
-        The command then uses the service's network, and is stopped with the service. Only an older Forge,
-        which starts such commands itself, asks for this. *listener* is the number of the seccomp listener's
-        descriptor in process *pid*.
-        """
-        self._network.adopt(name, take_descriptor(pid, listener), Role.COMMAND)
-        status = self._supervisor.status(name)
-        if status is not None and status.pid is not None:
-            members.add(pid, status.pid)
 
     async def _change(self, request: Mapping[str, Any]) -> Any:
         if self._shutdown.is_set():

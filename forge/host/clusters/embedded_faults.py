@@ -72,7 +72,7 @@ def _await_applied(state_dir: Path, name: str, receipt: str, text: str) -> None:
             raise OperationFailed(
                 "FG0789",
                 f"cannot change the network at cluster {name!r}",
-                why=f"its daemon did not respond within {_APPLY_S:g} s; an older Forge may have started it",
+                why=f"its daemon did not respond within {_APPLY_S:g} s",
                 hint="run `praxis-forge down` and `praxis-forge up`",
                 changed=True,
             )

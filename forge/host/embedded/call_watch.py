@@ -10,7 +10,6 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from itertools import repeat
 from typing import Any
 
 from forge.embedded.process.client import SupervisorClient
@@ -56,7 +55,7 @@ class EmbeddedCallWatch:
         self._last_calls: dict[tuple[str, str, Address], float] = {}
         self._reads: dict[Ends, int] = {}
         if self._names and supervisor.calls() is None:
-            why = "the lab's supervisor is not running, or an older Forge started it"
+            why = "the lab's supervisor is not running"
             hint = "run `praxis-forge stop`, and then `praxis-forge start`"
             raise ToolMissing(
                 "FG0795", "cannot observe the services' calls", why=why, hint=hint, changed=False
@@ -97,8 +96,7 @@ class EmbeddedCallWatch:
         """Yield each open relayed connection. What the relay has read from its client counts as packets."""
         earlier_reads = self._reads
         self._reads = {}
-        # The supervisor of an older Forge counts no reads.
-        counted = zip(look.report["open"], look.report.get("reads") or repeat(0), strict=False)
+        counted = zip(look.report["open"], look.report["reads"], strict=True)
         for (caller, callee, endpoint, client, entrance), reads in counted:
             ends = (tuple(client), tuple(entrance))
             self._reads[ends] = reads

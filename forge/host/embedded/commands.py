@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import os
 import secrets
-import signal
-import subprocess
 import sys
 from collections.abc import Collection
 from dataclasses import replace
@@ -27,9 +25,7 @@ They are the upper half of the services' block. Parallel runs take no lock, so e
 """
 
 
-def joining(
-    command: ServiceCommand, supervisor: Path, service: str, *, supervisor_runs_it: bool
-) -> ServiceCommand:
+def joining(command: ServiceCommand, supervisor: Path, service: str) -> ServiceCommand:
     """Wrap a command so that the lab's supervisor treats it as part of *service*, with the same network.
 
     A command whose program is missing or not executable is returned unchanged, and the caller reports that.
@@ -37,7 +33,7 @@ def joining(
     program = spawn.find_program(command.argv[0], command.env, command.cwd or "/") if command.argv else None
     if program is None or not os.access(program, os.X_OK):
         return command
-    script = str(Path(wire.__file__).with_name("exec_client.py" if supervisor_runs_it else "join.py"))
+    script = str(Path(wire.__file__).with_name("exec_client.py"))
     prefix = (sys.executable, "-IS", script, str(supervisor), str(wire.PROTOCOL), service, program)
     return replace(command, argv=(*prefix, *command.argv))
 
@@ -65,29 +61,6 @@ def run_interactive(command: ServiceCommand, *, tty: bool) -> int:
         raise OperationFailed(
             "FG0503", what, why=error.strerror or str(error), hint="check the command"
         ) from error
-
-
-def probe(command: ServiceCommand, timeout_s: float) -> ProbeResult:
-    """Run an exec health check, which passes on exit code 0. A timeout kills its process group."""
-    quiet = subprocess.DEVNULL
-    try:
-        with subprocess.Popen(
-            command.argv,
-            env=command.env,
-            cwd=command.cwd,
-            stdin=quiet,
-            stdout=quiet,
-            stderr=quiet,
-            start_new_session=True,
-        ) as running:
-            try:
-                code = running.wait(timeout_s)
-            except subprocess.TimeoutExpired:
-                os.killpg(running.pid, signal.SIGKILL)
-                code = None
-    except OSError as error:
-        return ProbeResult(ok=False, detail=str(error))
-    return probe_result(code, timeout_s)
 
 
 def probe_result(code: int | None, timeout_s: float) -> ProbeResult:

@@ -19,6 +19,7 @@ import shutil
 import socket
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from threading import Event
@@ -277,8 +278,10 @@ class EmbeddedHost:
             grace_s = self._grace_s(observed)
         if grace_s > 0:
             self._resume(observed)
-        # This call saves the service's listening ports, which cannot be read once it has stopped.
-        self.last_listeners(observed.key)
+        # This call saves the service's listening ports, which cannot be read once it has stopped. A
+        # supervisor that cannot report them must still stop it.
+        with suppress(OperationFailed):
+            self.last_listeners(observed.key)
         return self._stop(observed, grace_s)
 
     def _stop(self, observed: Observed, grace_s: float) -> str:
@@ -392,8 +395,6 @@ class EmbeddedHost:
         return conflicts.reject_foreign_answer(result, observed, address, port)
 
     def _exec_probe(self, observed: Observed, check: HealthCheck) -> ProbeResult:
-        if not self._resolve(observed, check.command).get("runs"):  # an older Forge started the supervisor
-            return commands.probe(self.service_command(observed, check.command), check.timeout_s)
         code = self._client.probe(observed.key.name, list(check.command), check.timeout_s)
         return commands.probe_result(code, check.timeout_s)
 
@@ -504,8 +505,7 @@ class EmbeddedHost:
         resolved = ServiceCommand(tuple(raw["argv"]), env, cwd)
         if not raw.get("filtered"):
             return resolved
-        name = observed.key.name
-        return commands.joining(resolved, self._supervisor_dir, name, supervisor_runs_it="runs" in raw)
+        return commands.joining(resolved, self._supervisor_dir, observed.key.name)
 
     def _resolve(self, observed: Observed, command: Collection[str]) -> dict[str, Any]:
         raw = self._client.command(observed.key.name, list(command))

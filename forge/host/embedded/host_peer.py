@@ -7,8 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from forge.embedded.process.client import SupervisorClient
-from forge.errors import OperationFailed, ToolMissing, UsageError
-from forge.host.embedded.refusals import OLDER_SUPERVISOR
+from forge.errors import ToolMissing, UsageError
 from forge.plan.values import Key
 
 _SHORT_CONNECTION_S = 1.0
@@ -44,12 +43,7 @@ def prepare(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> list
 
 
 def _survey(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> dict[str, Any]:
-    try:
-        survey = supervisor.host_survey(service.name, is_cut=is_cut)
-    except OperationFailed as error:
-        if error.code != "FG0506":
-            raise
-        survey = {"error": OLDER_SUPERVISOR}
+    survey = supervisor.host_survey(service.name, is_cut=is_cut)
     if survey is None:
         survey = {"error": "the lab's supervisor is not running"}
     if survey["error"]:

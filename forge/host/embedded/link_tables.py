@@ -35,6 +35,7 @@ class EmbeddedLinks:
     def __init__(self, state_dir: Path) -> None:
         self._state_dir = state_dir.absolute()
         self._supervisor = SupervisorPaths(self._state_dir / "runtime" / ".supervisor")
+        self._client = SupervisorClient(self._supervisor.folder)
 
     def prepare(self, paths: Paths) -> None:
         names = {end.name for pair in _between_services(paths) for end in pair}
@@ -47,11 +48,11 @@ class EmbeddedLinks:
         why = report.get("error") or "; ".join(unseen)
         if why:
             what = "cannot impair the traffic between two services"
-            hint = "connect to the service by its name" if bypasses else _hint(why)
+            hint = "connect to the service by its name" if bypasses else _hint()
             raise ToolMissing("FG0795", what, why=why, hint=hint, changed=False)
 
     def prepare_host(self, wanted: Topology, service: Key, *, is_cut: bool) -> list[str]:  # noqa: ARG002 - the supervisor uses service names
-        return host_peer.prepare(SupervisorClient(self._supervisor.folder), service, is_cut=is_cut)
+        return host_peer.prepare(self._client, service, is_cut=is_cut)
 
     def should_hold_at_target(self, wanted: Topology, target: Key) -> bool:  # noqa: ARG002 - the relays outlast a restart
         return False
@@ -72,7 +73,11 @@ class EmbeddedLinks:
             raise OperationFailed(
                 "FG0827", f"cannot write {self._supervisor.links}", why=str(error)
             ) from error
-        self._report(reload=True)
+        try:
+            self._client.links(reload=True)
+        except OperationFailed as error:
+            if error.code != "FG0506":  # `down` removes the links of a supervisor that is too old as well
+                raise
 
     def drift(self, wanted: Topology) -> Mapping[frozenset[Key], str]:
         found = self._service_drift(wanted)
@@ -98,9 +103,6 @@ class EmbeddedLinks:
                     return True
         pairs = {frozenset(map(_name, pair)) for pair in _in_supervisor(paths)}
         report = self._report() if pairs else {}
-        # The supervisor of an older Forge does not notice this machine's traffic.
-        if "refused" not in report and any(HOST in pair for pair in paths):
-            return True
         return any(frozenset(names) in pairs and at >= since for *names, at in report.get("used", ()))
 
     def prepare_refusal(self, wanted: Topology, refusal: Refusal) -> list[str]:  # noqa: ARG002 - the supervisor uses service names
@@ -109,13 +111,13 @@ class EmbeddedLinks:
         of_pods = f"the embedded runtime cannot refuse the connections of the pods in {clusters}"
         why = refusals.why_escaped(refusal, self._report())
         if why or (clusters and not refusal.is_for_all):
-            hint = _hint(why)
+            hint = _hint()
             if why.endswith(refusals.ONLY_HOST):
                 peers = " ".join(f"--peer {peer.name}" for peer in (*refusal.peers, HOST))
                 hint = f"refuse this machine too, with {peers}"
             raise ToolMissing("FG0795", what, why=why or of_pods, hint=hint, changed=False)
         if HOST in refusal.peers:
-            host_peer.prepare(SupervisorClient(self._supervisor.folder), refusal.target, is_cut=True)
+            host_peer.prepare(self._client, refusal.target, is_cut=True)
         return [of_pods] if clusters else []
 
     def refusal_lapse(self, wanted: Topology, refusal: Refusal) -> str:  # noqa: ARG002 - the supervisor knows
@@ -128,7 +130,7 @@ class EmbeddedLinks:
 
     def watch_calls(self, wanted: Topology) -> AbstractContextManager[CallWatch]:
         ends = [key for key in wanted.names if key.kind in END_KINDS]
-        return nullcontext(EmbeddedCallWatch(SupervisorClient(self._supervisor.folder), ends))
+        return nullcontext(EmbeddedCallWatch(self._client, ends))
 
     def _service_drift(self, wanted: Topology) -> dict[frozenset[Key], str]:
         paths = _in_supervisor(wanted.paths)
@@ -153,14 +155,8 @@ class EmbeddedLinks:
                     found[pair] = f"traffic of {end} is not seen: {report['unseen'][end.name]}"
         return found
 
-    def _report(self, *, reload: bool = False) -> dict[str, Any]:
-        try:
-            report = SupervisorClient(self._supervisor.folder).links(reload=reload)
-        except OperationFailed as error:
-            if error.code != "FG0506":
-                raise
-            return {"unseen": {}, "error": refusals.OLDER_SUPERVISOR}
-        return report or {"unseen": {}, "error": "the lab's supervisor is not running"}
+    def _report(self) -> dict[str, Any]:
+        return self._client.links() or {"unseen": {}, "error": "the lab's supervisor is not running"}
 
     def _peers(self, own: Key, wanted: Topology) -> dict[str, Any]:
         peers = sorted({end for pair in wanted.paths if own in pair for end in pair} - {own})
@@ -191,13 +187,11 @@ def rejection(link: str, paths: Paths, spec: Environment) -> ToolMissing | None:
         opted_out = [f"service {end.name} sets {OPT_OUT}" for end in pair if end.name in direct]
         why = why_unsupported() or "; ".join(opted_out)
         if why:
-            return ToolMissing("FG0795", f"cannot apply {link}", why=why, hint=_hint(why), changed=False)
+            return ToolMissing("FG0795", f"cannot apply {link}", why=why, hint=_hint(), changed=False)
     return None
 
 
-def _hint(why: str) -> str:
-    if why == refusals.OLDER_SUPERVISOR:
-        return "run `praxis-forge stop`, and then `praxis-forge start`"
+def _hint() -> str:
     if why_unsupported() not in ("", FOREIGN_LISTENER):
         return "in a container, add the capability SYS_PTRACE; or use --runtime docker"
     return "see `praxis-forge explain FG0795`, or use --runtime docker"

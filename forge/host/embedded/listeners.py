@@ -68,7 +68,7 @@ def displaced_listeners(supervisor: SupervisorClient, name: str) -> list[Listene
     if not listeners or report is None:
         return []
     found = []
-    for port in report.get("refused", ()):  # the supervisor of an earlier release does not record them
+    for port in report["refused"]:
         instead = next((one for one in listeners if one.port >= port), listeners[0])
         if instead.port != port:
             wanted = Listener(port, instead.address, instead.entrance, moved_to=instead.port)
@@ -103,7 +103,7 @@ def _with_outsider(
     listener: Listener, listening: Mapping[int, Address], report: Mapping[str, Any]
 ) -> Listener:
     """Return *listener* with `outsider` set if a program outside the lab holds its port on localhost."""
-    of_lab = {*report["inodes"], *report.get("fronts", ())}  # an earlier release's supervisor has no fronts
+    of_lab = {*report["inodes"], *report["fronts"]}
     for inode, address in listening.items():
         loopback = loopback_of(address)
         if loopback is None or address[1] != listener.port:

@@ -3,33 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 
-from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.kernel.socket_calls import why_unsupported
 from forge.embedded.process.network import machine_resolver
 from forge.embedded.process.spec import OPT_OUT
-from forge.errors import OperationFailed
 from forge.spec.model import Environment
 from forge.spec.name_uses import NameUse, name_uses
 
 
-def network_warnings(spec: Environment, state_dir: Path) -> Iterator[str]:
+def network_warnings(spec: Environment) -> Iterator[str]:
     if why_unsupported():
         yield f"{why_unsupported()}, so listeners on 0.0.0.0 cannot share a port; listen on $POD_IP"
-    yield from unresolved_names(spec, state_dir)
+    yield from unresolved_names(spec)
 
 
-def unresolved_names(spec: Environment, state_dir: Path) -> Iterator[str]:
-    uses = list(name_uses(spec))
-    is_outdated = bool(uses) and _has_older_supervisor(state_dir)
-    for use in uses:
+def unresolved_names(spec: Environment) -> Iterator[str]:
+    for use in name_uses(spec):
         subject = f"the name {use.name!r} will not resolve in {use.user}"
         why = _why_unresolved(use)
         if why:
             yield f"{subject}: {why}; write {_replacement(use)} instead, or use --runtime docker"
-        elif is_outdated:
-            yield f"{subject}: an older Forge started the lab; run `praxis-forge stop`, then `up`"
 
 
 def _why_unresolved(use: NameUse) -> str:
@@ -47,11 +40,3 @@ def _replacement(use: NameUse) -> str:
         variable = use.name.partition(".")[0].upper().replace("-", "_")
         return f"$({variable}_SERVICE_HOST)"
     return "localhost" if use.server.network == "host" else f"{{{{ services.{use.server.name}.address }}}}"
-
-
-def _has_older_supervisor(state_dir: Path) -> bool:
-    try:
-        report = SupervisorClient(state_dir / "runtime" / ".supervisor").links()
-    except OperationFailed as error:
-        return error.code == "FG0506"
-    return report is not None and not report.get("resolves_names")

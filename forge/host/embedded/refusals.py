@@ -8,7 +8,6 @@ from typing import Any
 from forge.plan.faults.links import Refusal
 from forge.plan.faults.records import HOST
 
-OLDER_SUPERVISOR = "an older Forge started the lab's supervisor"
 ONLY_HOST = "a published port, where only the peer `host` is refused"
 
 
@@ -20,8 +19,8 @@ def callers(refusal: Refusal) -> list[str]:
 
 def why_escaped(refusal: Refusal, report: Mapping[str, Any]) -> str:
     """Return how a peer's connections would bypass the fault, or "". *report* is `Switch.report`."""
-    if "refused" not in report:
-        return str(report.get("error") or OLDER_SUPERVISOR)
+    if "error" in report:
+        return str(report["error"])
     target = refusal.target.name
     peers = callers(refusal)
     for name, why in report["unseen"].items():

@@ -1,6 +1,5 @@
 """Daemons of the last release keep working when the source tree is upgraded underneath them."""
 
-import os
 import shutil
 import subprocess
 import sys
@@ -28,7 +27,7 @@ def upgrade(tree):
 @pytest.mark.long
 @needs_cel
 def test_cluster_daemon_finds_its_lazy_imports(tmp_path, monkeypatch):
-    tree = release.unpack(tmp_path / "source")
+    tree = release.unpack(tmp_path / "source", release.NEWEST)
     monkeypatch.chdir(tree)  # `python -m` imports from the working directory first
     size = {"type": "string", "x-kubernetes-validations": [{"rule": "isQuantity(self)"}]}
     schema = {"type": "object", "properties": {"size": size}}
@@ -47,11 +46,8 @@ def test_cluster_daemon_finds_its_lazy_imports(tmp_path, monkeypatch):
         assert client.get(f"{WIDGETS}/w").json() == stored
 
 
-@pytest.mark.skipif(
-    not hasattr(os, "pidfd_open"), reason="this machine's Python lacks os.pidfd_open, which 0.1.0 needs"
-)
 def test_supervisor_serves_the_new_client(tmp_path):
-    tree, folder = release.unpack(tmp_path / "source"), tmp_path / "supervisor"
+    tree, folder = release.unpack(tmp_path / "source", release.NEWEST), tmp_path / "supervisor"
     subprocess.run(
         [sys.executable, "-m", "forge.embedded.process", "--dir", folder, "--scope", "upgrade"],
         cwd=tree,

@@ -2,9 +2,6 @@
 
 Opaque types are represented as single-key maps, which keeps overloads unambiguous. List indexOf and
 lastIndexOf are missing because the strings extension owns those names.
-
-A daemon of the previous release imports this module lazily, possibly after an in-place upgrade, so its path,
-`functions` and `patterns.compiled` must not be renamed.
 """
 
 from __future__ import annotations

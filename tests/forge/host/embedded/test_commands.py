@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import os
-from pathlib import Path
 
 import pytest
 
 from forge.errors import OperationFailed
 from forge.host.embedded import commands
 from forge.host.embedded.commands import ServiceCommand
-from tests.forge.kit.processes import is_gone
-from tests.kit.eventually import eventually
 
 
 def command(*argv: str, **env: str) -> ServiceCommand:
@@ -19,31 +16,17 @@ def command(*argv: str, **env: str) -> ServiceCommand:
 
 
 @pytest.mark.parametrize(
-    ("argv", "ok", "detail"),
+    ("code", "ok", "detail"),
     [
-        pytest.param(("true",), True, "exit code 0", id="a success passes"),
-        pytest.param(("sh", "-c", "exit 3"), False, "exit code 3", id="a failure"),
-        pytest.param(("sh", "-c", "kill -9 $$"), False, "exit code 137", id="a signal"),
+        pytest.param(0, True, "exit code 0", id="a success passes"),
+        pytest.param(3, False, "exit code 3", id="a failure"),
+        pytest.param(-9, False, "exit code 137", id="a signal"),
+        pytest.param(None, False, "did not exit within 60 s", id="a timeout"),
     ],
 )
-def test_a_check_is_judged_by_its_exit_code(argv: tuple[str, ...], ok: bool, detail: str) -> None:
-    result = commands.probe(command(*argv), 60)
+def test_a_check_is_judged_by_its_exit_code(code: int | None, ok: bool, detail: str) -> None:
+    result = commands.probe_result(code, 60)
     assert (result.ok, result.detail) == (ok, detail)
-
-
-def test_a_check_with_a_missing_program_returns_a_result() -> None:
-    result = commands.probe(command("nothing-there"), 60)
-    assert not result.ok
-    assert "nothing-there" in result.detail
-
-
-@pytest.mark.slow
-def test_a_hung_check_is_killed_with_its_process_group(tmp_path: Path) -> None:
-    script = f"sleep 600 & echo $! > {tmp_path}/pid; sleep 600"
-    result = commands.probe(command("sh", "-c", script), 2)
-    assert (result.ok, result.detail) == (False, "did not exit within 2 s")
-    pid = int((tmp_path / "pid").read_text())
-    eventually(lambda: is_gone(pid))
 
 
 def test_a_terminal_command_keeps_its_environment_and_exit_code(capfd: pytest.CaptureFixture[str]) -> None:

@@ -18,7 +18,7 @@ def warnings(tmp_path, web, **spec):
         {"name": "web", "command": ["true"], **web},
     ]
     write_lab(tmp_path, services=services, **spec)
-    return list(name_checks.unresolved_names(load(tmp_path / "forge.yaml").environment, tmp_path))
+    return list(name_checks.unresolved_names(load(tmp_path / "forge.yaml").environment))
 
 
 @pytest.fixture
