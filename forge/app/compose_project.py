@@ -32,8 +32,7 @@ def require_same_project(lab: LocatedLab) -> None:
     if not _is_up(lab):
         return
     running = read_overrides(lab.state_dir).project
-    # Earlier releases did not record the project's name. It is then read from the Compose files of the last
-    # `up`.
+    # If no project's name was recorded, only the Compose files of the last `up` can tell it.
     if not running and has_other_flags(lab):
         running = replace(lab, options=replace(lab.options, compose=NO_FLAGS)).load().compose_name
     if running:

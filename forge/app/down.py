@@ -27,6 +27,7 @@ from forge.app.journal import Journal
 from forge.app.kept_volumes import secret_digests
 from forge.app.lab import DIRECTORY, NAMED_LABS, LocatedLab, now
 from forge.app.live_services import services_to_remove
+from forge.app.migration import add_undo_folders
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.desired import RuntimeFactories
 from forge.app.reconcile.executor import Executor, ExecutorContext
@@ -58,7 +59,6 @@ from forge.plan.teardown import with_teardown_order
 from forge.plan.values import Change, Key, Observed, Plan, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.spec.compose.choice import NO_FLAGS, as_arguments
-from forge.stack.exec import undo
 from forge.state import location, past_runs, registry
 from forge.state.lock import remove_if_unused
 from forge.state.model import State
@@ -122,10 +122,8 @@ def down(
         if state is None:
             return None
         factories = request.factories(lab, state.owner)
-        home = location.former_home(state, lab.state_dir)
-        if home is not None:
-            undo.note_origin(LabFiles(lab.root, lab.state_dir), _former_root(lab, state, home), home)
-        if home is not None and state.root:
+        if location.former_home(state, lab.state_dir) is not None:
+            add_undo_folders(state, LabFiles(lab.root, lab.state_dir))
             with IMPORT_LOCK:
                 from forge.host.key_material import follow_move
 
@@ -171,19 +169,6 @@ def _one_offs(state: State, factories: RuntimeFactories) -> Sequence[Observed]:
 
 def _with_all_volumes(lab: LocatedLab, state: State, retention: Retention) -> State:
     return with_earlier_data(lab, _with_moved_volumes(lab, state), retention)
-
-
-def _former_root(lab: LocatedLab, state: State, home: Path) -> Path:
-    """Return the folder that a moved lab's forge.yaml was in before the move.
-
-    Early releases recorded only *home*, the former state directory, so the folder is then derived from that.
-    """
-    if state.root:
-        return Path(state.root)
-    for folder in (home, *home.parents):
-        if folder.name == DIRECTORY:
-            return folder.parent
-    return lab.root
 
 
 def _with_moved_volumes(lab: LocatedLab, state: State) -> State:

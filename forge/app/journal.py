@@ -153,7 +153,7 @@ class Journal:
             self._write(lambda state: replace(state, resources={**state.resources, **marked}))
 
     def hide_captures(self, desired: Mapping[Key, Desired], is_secret: Callable[[str], bool]) -> None:
-        """Move the secret captures that an earlier release stored in the state to their separate store."""
+        """Move the captures in the state that are now known to be secret to their separate store."""
         for key, record in self.state.resources.items():
             if record.secret or not record.captures:
                 continue
@@ -162,9 +162,6 @@ class Journal:
                 self._put(replace(record, secret=True))
                 # The state's backup file still holds the secret values, until a second write replaces it.
                 self._write(lambda state: state)
-
-    def update_fingerprint(self, key: Key, fingerprint: str) -> None:
-        self._change(key, lambda record: replace(record, fingerprint=fingerprint))
 
     def update_dependencies(self, desired: Desired) -> None:
         """Save a service's changed `dependsOn` in its record. Such an edit does not recreate the service."""

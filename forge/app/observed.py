@@ -225,13 +225,10 @@ def _observe_contents(
     """
     with IMPORT_LOCK:
         from forge.stack.changes.moved_captures import moved_captures
-        from forge.stack.changes.step_drift import check_drift, with_current_fingerprint
+        from forge.stack.changes.step_drift import check_drift
 
     name = cluster.key.name
-    records: dict[Key, Recorded] = {}
-    for key, record in recorded.items():
-        if key.cluster == name and key.kind != "load":
-            records[key] = with_current_fingerprint(record, desired.get(key), live_state.lab, live_state.key)
+    records = {key: record for key, record in recorded.items() if key.cluster == name and key.kind != "load"}
     # A `load` puts an image on the cluster's nodes, and is named CLUSTER/IMAGE.
     loads_by_image = {k.name.partition("/")[2]: k for k in desired if k.kind == "load" and k.cluster == name}
 

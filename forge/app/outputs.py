@@ -8,6 +8,7 @@ from difflib import get_close_matches
 
 from forge.app.lab import LocatedLab, now
 from forge.app.load_balancers import load_balancers
+from forge.app.migration import with_current_hashes
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
@@ -35,6 +36,7 @@ def outputs(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = 
     factories = request.factories(lab, state.owner)
     desired, host = load_desired_state(lab, state, factories, note)
     adapters = factories.adapters(state.runtime)
+    state = with_current_hashes(state, desired.resources, adapters.files)
     live = ObservedState(
         host, adapters, state.owner, now(), state.resources, key=state.key, faults=state.faults
     )

@@ -9,7 +9,7 @@ import shlex
 from pathlib import Path
 
 from forge.errors import UsageError
-from forge.state import location, registry
+from forge.state import location
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK
 
@@ -45,13 +45,10 @@ def require_own_file(named: Path, state: State, state_dir: Path) -> None:
 
 def _own_file(named: Path, state: State, state_dir: Path) -> Path | None:
     """Return the current path of the file that the last `up` used, or None if that is unknown."""
-    if state.file:
-        own = Path(state.root, state.file)
-    elif entry := registry.find(state.owner.environment_id):  # an earlier release recorded it only there
-        own = Path(entry.config)
-    else:
+    if not state.file:
         usual = named.with_name("forge.yaml")
         return usual if _declared_name(usual) == state.owner.environment else None
+    own = Path(state.root, state.file)
     has_moved = location.former_home(state, state_dir) is not None
     return named.with_name(own.name) if has_moved else own
 

@@ -80,7 +80,7 @@ class Shutdown:
 def service_dependencies(lab: LocatedLab, state: State, existing: Collection[Key]) -> Dependencies:
     """Return the dependencies that the last `up` recorded for the *existing* services.
 
-    Earlier releases recorded none. In that case, they come from forge.yaml, if it loads.
+    Those of a service without that record, as after a loss of the state, come from forge.yaml if it loads.
     """
     dependencies: dict[Key, Collection[Key]] = {}
     for key, record in state.resources.items():

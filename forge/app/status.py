@@ -9,6 +9,7 @@ from dataclasses import replace
 from forge.app.lab import LocatedLab, now
 from forge.app.live_services import with_replicas
 from forge.app.load_balancers import load_balancers
+from forge.app.migration import with_current_hashes
 from forge.app.observed import EarlyObservation, ObservedState, begin_observing, observe_lab
 from forge.app.readiness.services import service_health
 from forge.app.readiness.single_look import Look, faults_ended_at
@@ -67,6 +68,7 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
     desired = desired_state.resources if desired_state else {}
     clusters = desired_state.clusters if desired_state else {}
     adapters = factories.adapters(state.runtime or host.runtime)
+    state = with_current_hashes(state, desired, adapters.files)
     live_state = ObservedState(
         host,
         adapters,

@@ -33,7 +33,7 @@ def workloads_of(kube: Kube, record: Recorded) -> Iterator[Object]:
 def programs_of(kube: Kube, record: Recorded) -> list[ObjectRef]:
     """Return references to a step's objects that run containers: workloads, Jobs and bare pods.
 
-    Early releases of Forge did not record a Helm release's objects, so those are looked up in the cluster.
+    If the record names a Helm release but none of its objects, those are looked up in the cluster.
     """
     refs = [ref for ref in record.objects if (ref.api_version, ref.kind) in _PROGRAMS]
     if record.releases and not any(map(is_helm_ref, record.objects)):

@@ -116,7 +116,7 @@ class HelmRelease:
     """A Helm release.
 
     Attributes:
-        defaulted: True if the release's step named no namespace. An older Forge then recorded an empty one.
+        defaulted: True if the release's step named no namespace. Records of 0.1.0 have an empty one.
     """
 
     namespace: str

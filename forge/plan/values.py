@@ -280,12 +280,13 @@ class Recorded:
             had run.
         refused: The names of the objects, files or resources that the last run refused to delete, because the
             plan had not warned about their data.
-        depends_on: The services in a service's `dependsOn`; None from an earlier release.
+        depends_on: The services in a service's `dependsOn`, or None if they were not recorded.
         left_as: The service's phase at the end of the run that started it; see lifetimes.py.
         has_listened: True if a run left the service listening on a port, or could not tell. The service then
             does not count as a one-off job.
         is_repeat: True if the service is a Compose one-off that had exited with 0 before its last run.
         fields: The settings that were last applied, or None if they were not recorded.
+        may_have_old_hash: True until a migrated step's fingerprint is known to be in today's form.
     """
 
     key: Key
@@ -313,6 +314,7 @@ class Recorded:
     edits: tuple[CommandEdit, ...] = ()
     lasting: tuple[str, ...] = ()
     fields: Fields | None = None
+    may_have_old_hash: bool = False
 
     @property
     def secret_captures(self) -> Mapping[str, str]:
@@ -321,16 +323,6 @@ class Recorded:
     @property
     def has_undo(self) -> bool:
         return any(output.kind == UNDO for output in self.outputs)
-
-    @property
-    def all_outputs(self) -> tuple[StepOutput, ...]:
-        """The files, DNS zones and undo commands that this step has left behind.
-
-        Read this instead of `outputs`, because it includes a file that an older release recorded only as
-        `name`.
-        """
-        named = (StepOutput("file", self.name),) if self.name and self.key.traits.in_sequence else ()
-        return self.outputs or named
 
 
 class Verb(StrEnum):

@@ -44,5 +44,5 @@ class DefaultNamespaces:
         return HelmRelease(namespace, release.name, defaulted=not release.namespace)
 
     def recorded(self, release: HelmRelease) -> HelmRelease:
-        """Return a recorded Helm release, with the context's namespace if an older Forge recorded none."""
+        """Return a recorded Helm release, with the context's namespace if the record has none."""
         return replace(release, namespace=release.namespace or self.current)

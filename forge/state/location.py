@@ -27,13 +27,9 @@ def former_home(state: State, state_dir: Path) -> Path | None:
 
     The result is None if that directory is *state_dir* or is unknown, or if the state has no resources.
     """
-    home = state.home
-    if not home:  # an earlier release recorded it only in the registry
-        entry = registry.find(state.owner.environment_id)
-        home = str(Path(entry.state_dir).resolve()) if entry is not None else ""
-    if not home or not state.resources or Path(home) == state_dir.resolve():
+    if not state.home or not state.resources or Path(state.home) == state_dir.resolve():
         return None
-    return Path(home)
+    return Path(state.home)
 
 
 def require_home(state: State, state_dir: Path, *, for_down: bool) -> None:
@@ -134,10 +130,11 @@ def has_moved(entry: RegistryEntry) -> bool:
 def recover_state(state_dir: Path) -> State | None:
     """Rebuild a minimal state from the user's registry of labs, if a lab's state file was deleted.
 
-    It has the lab's name, id and runtime, so that the lab still owns its resources. Returns None if no lab is
-    registered for this directory.
+    It has the lab's name, id, runtime and folders, so that the lab still owns its resources. Returns None if
+    no lab is registered for this directory.
     """
     for entry in registry.entries():
         if entry.state_dir == str(state_dir) and not has_moved(entry):
-            return State(Owner(entry.environment, entry.environment_id), runtime=entry.runtime)
+            owner = Owner(entry.environment, entry.environment_id)
+            return State(owner, runtime=entry.runtime, **entry.place()._asdict())
     return None

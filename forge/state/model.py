@@ -57,9 +57,8 @@ class State:
         kept: The entries of `.forge/runtime` that predate the first `up`, which `down` leaves.
         faults: The active faults, which last until `fault restore`, `up` or the end of their duration.
         key: The lab's random HMAC key for fingerprints, which is stored in a file of its own.
-        home, root: The state directory and the folder of forge.yaml at the last `up`; empty from earlier
-            releases.
-        file: The name of the lab file in `root`; empty from earlier releases.
+        home, root: The state directory and the folder of forge.yaml at the last `up`; empty if unknown.
+        file: The name of the lab file in `root`; empty if unknown.
         suspension: Set from the start of a `suspend` until the lab runs again.
         test_suffix: None unless tests started the lab. Its volumes without `keep` then go at `down`, and have
             this suffix, if any, to set them apart from kept ones.
@@ -271,6 +270,7 @@ def record_json(record: Recorded) -> dict[str, Any]:
         **({"isRepeat": True} if record.is_repeat else {}),
         **({"settings": record.settings} if record.settings else {}),
         **({"fields": fields_json(record.fields)} if record.fields is not None else {}),
+        **({"mayHaveOldHash": True} if record.may_have_old_hash else {}),
         **({"pending": True} if record.pending else {}),
         **({"defaultedObjects": _defaulted(record.objects)} if record.objects else {}),
         **({"defaultedReleases": _defaulted(record.releases)} if record.releases else {}),
@@ -282,13 +282,9 @@ def _defaulted(items: tuple[ObjectRef | HelmRelease, ...]) -> list[int]:
 
 
 def _objects(record: Mapping[str, Any]) -> tuple[ObjectRef, ...]:
-    """Decode the Kubernetes object references of a resource's record in the state file.
-
-    In an old record without `defaultedObjects`, the objects in `default` count as having had no namespace.
-    """
-    refs = list(enumerate(map(_object, record.get("objects", ()))))
-    defaulted = set(record.get("defaultedObjects", (i for i, ref in refs if ref.namespace == "default")))
-    return tuple(replace(ref, defaulted=True) if i in defaulted else ref for i, ref in refs)
+    """Decode the Kubernetes object references of a resource's record in the state file."""
+    refs = enumerate(map(_object, record.get("objects", ())))
+    return tuple(replace(ref, defaulted=at in record["defaultedObjects"]) for at, ref in refs)
 
 
 def _object_json(ref: ObjectRef) -> list[object]:
@@ -329,7 +325,7 @@ def _texts(value: Mapping[Any, Any]) -> dict[str, str]:
 def _record(key: str, value: Mapping[str, Any]) -> Recorded:
     if Key.parse(key).kind == links.KIND:
         _ = links.decode(value["settings"])  # raises for a damaged one
-    record = Recorded(
+    return Recorded(
         key=Key.parse(key),
         phase=RecordPhase(value["phase"]),
         name=str(value["name"]),
@@ -349,6 +345,7 @@ def _record(key: str, value: Mapping[str, Any]) -> Recorded:
         resume=bool(value.get("resume")),
         settings=str(value.get("settings", "")),
         fields=parse_fields(dict(value["fields"])) if "fields" in value else None,
+        may_have_old_hash=bool(value.get("mayHaveOldHash")),
         pending=bool(value.get("pending")),
         expires_at=None if value.get("expiresAt") is None else float(value["expiresAt"]),
         edits=tuple(map(_edit, value.get("edits", ()))),
@@ -359,6 +356,3 @@ def _record(key: str, value: Mapping[str, Any]) -> Recorded:
         is_repeat=bool(value.get("isRepeat")),
         left_as=Phase(value["leftAs"]) if "leftAs" in value else None,
     )
-    if "outputs" not in value:  # an earlier release may have recorded a step's file only as its name
-        return replace(record, outputs=record.all_outputs)
-    return record

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from forge import atomic
 from forge.state.lock import host_directory
@@ -22,6 +23,14 @@ never rewritten and has no secret.
 """
 
 
+class Place(NamedTuple):
+    """Where a lab came up, as its state records it: the state directory, and its file's folder and name."""
+
+    home: str
+    root: str
+    file: str
+
+
 @dataclass(frozen=True, slots=True)
 class RegistryEntry:
     """A registered lab. `state_dir` and `config` are absolute paths."""
@@ -31,6 +40,10 @@ class RegistryEntry:
     state_dir: str
     config: str
     runtime: str
+
+    def place(self) -> Place:
+        config = Path(self.config)
+        return Place(str(Path(self.state_dir).resolve()), str(config.parent), config.name)
 
 
 def register(entry: RegistryEntry) -> None:

@@ -9,6 +9,7 @@ import pytest
 from forge.plan.faults.records import ContainerRun, FaultMode, TargetType
 from forge.plan.values import Key
 from forge.state import attachments, kept_data
+from forge.state.migrations import VERSION
 from forge.state.model import to_json
 from forge.state.overrides import read_overrides
 from forge.state.store import StateStore
@@ -70,7 +71,10 @@ def test_the_records_of_a_lab_keep_every_field(state_dir):
     (edit,) = state.resources[Key("step", "dev/app/02-exec")].edits
     assert (edit.ref.uid, edit.paths, edit.digest) == ("uid-of-web", (("spec", "replicas"),), "digest")
     assert state.resources[Key("step", "dev/app/03-wait")].lasting == ("uid-of-db",)
-    assert to_json(state) == json.loads((state_dir / "state.json").read_text())
+    stored = json.loads((state_dir / "state.json").read_text()) | {"version": VERSION}
+    for record in stored["resources"].values():
+        record["mayHaveOldHash"] = True
+    assert to_json(state) == stored
 
     overrides = read_overrides(state_dir)
     flags = overrides.compose

@@ -135,7 +135,9 @@ def test_nothing_of_a_released_lab_runs_again(lab, version):
     lab.write("chart/README.md", "one")
     lab.configure(MANIFEST, HELM)
     run_released(lab.forge, version, "up")
-    assert "No changes" in lab.forge("up").stdout
+    lab.forge("stop")  # this saves the state in today's version, but converts no hash
+    changes = lab.forge.data("up")["plan"]["changes"]
+    assert [change for change in changes if change["kind"] == "step"] == []
     lab.write("chart/README.md", "two")
     assert not is_drifted(lab)
     lab.write("m.yaml", SECRET % "{a: one}")

@@ -230,10 +230,9 @@ def _is_no_op(prepared: PreparedPlan) -> bool:
     state, desired_state = prepared.state, prepared.desired_state
     if not prepared.plan.is_empty or state is None or state.last_operation is None or state.is_stopped:
         return False
-    if prepared.has_moved_captures:
+    if prepared.has_unsaved_state:
         return False
-    # A state without a key file is from an earlier release and has unkeyed hashes, so it must be written
-    # again.
+    # Without a key file, the state's hashes are plain or have a lost key, so it must be written again.
     if not prepared.lab.store.key_path.exists():
         return False
     saved = prepared.lab.store.read() if any(map(is_named_volume, prepared.plan.desired)) else state
@@ -275,9 +274,8 @@ def _record_outcome(journal: Journal, outcome: RunOutcome) -> None:
 def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
     """Bring the state's resource records in line with the observed lab before a run begins.
 
-    A run that was killed between an action and its record leaves records stale or missing. This also converts
-    the fingerprints of an earlier release. Unless the run is partial, it drops the records of resources that
-    neither exist nor are wanted.
+    A run that was killed between an action and its record leaves records stale or missing. Unless the run is
+    partial, this also drops the records of resources that neither exist nor are wanted.
     """
     wanted = prepared.desired_state.resources
     kept = {c.key for c in prepared.plan.kept} | {
@@ -293,10 +291,7 @@ def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
             is_stale = True  # someone else started it
         if instance is not None and (is_stale or has_other_key(record, journal.state.key)):
             journal.mark_created(wanted[key], ApplyResult(instance.id))
-    for key, record in tuple(journal.state.resources.items()):
-        found = prepared.observed.get(key)
-        if key.traits.in_sequence and found and found.fingerprint and found.fingerprint != record.fingerprint:
-            journal.update_fingerprint(key, found.fingerprint)  # converted from an earlier release's
+    for key in tuple(journal.state.resources):
         if key not in wanted and key not in prepared.observed and not prepared.partial:
             journal.remove_record(key)
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 
 from forge.app.lab import LocatedLab, now
+from forge.app.migration import with_current_hashes
 from forge.app.observed import ObservedState, begin_observing, observe_lab
 from forge.app.reconcile.changes import plan_changes
 from forge.app.reconcile.desired import (
@@ -63,7 +64,7 @@ class PreparedPlan:
         repeats: The run-once services, such as migrations, that have succeeded before and run again.
         is_whole_up: True for an `up` of the whole lab, which repeats the finished Compose services. See
             forge/plan/readiness/lifetimes.py.
-        has_moved_captures: True if `state` holds new values of captures, which the run must save.
+        has_unsaved_state: True if `state` has moved captures or migrated records, for the run to save.
     """
 
     lab: LocatedLab
@@ -80,7 +81,7 @@ class PreparedPlan:
     repeats: frozenset[Key] = frozenset()
     is_whole_up: bool = False
     repeats_must_succeed: bool = False
-    has_moved_captures: bool = False
+    has_unsaved_state: bool = False
 
     @property
     def leaves_faults(self) -> bool:
@@ -116,6 +117,9 @@ def prepare(  # noqa: PLR0913 - independent options
     """
     early = None if only or trust_records else begin_observing(state, factories.host)
     desired_state, host = load_desired_state(lab, state, factories, note, pull, is_partial=bool(only))
+    adapters = factories.adapters(desired_state.runtime)
+    stored = state
+    state = stored and with_current_hashes(stored, desired_state.resources, adapters.files)
     known = state or State(Owner(desired_state.environment, ""))
     recorded = known.resources
     _warn_of_a_lost_key(lab, known, note)
@@ -123,7 +127,6 @@ def prepare(  # noqa: PLR0913 - independent options
 
     _reject_port_conflicts(desired_state)
 
-    adapters = factories.adapters(desired_state.runtime)
     held = faulted_uids(known.faults)
     live_state = ObservedState(host, adapters, known.owner, now(), recorded, held, known.key, known.faults)
     recalled = state_without_refresh(live_state, desired_state.resources) if trust_records else None
@@ -188,7 +191,7 @@ def prepare(  # noqa: PLR0913 - independent options
         repeats=_repeats(changes, desired, found, recorded),
         is_whole_up=is_whole_up,
         repeats_must_succeed=repeats_must_succeed,
-        has_moved_captures=bool(moved),
+        has_unsaved_state=state is not stored,
     )
 
 

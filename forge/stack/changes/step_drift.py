@@ -9,14 +9,12 @@ from functools import cache
 from threading import Event
 
 from forge.errors import ForgeError
-from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.resources import StepResource
 from forge.plan.values import Desired, Key, Recorded
 from forge.stack.changes.command_edits import is_as_edited, last_edits
-from forge.stack.changes.fingerprint import fingerprint
 from forge.stack.expand import expand_resource
 from forge.stack.helm.storage import last_revisions
 from forge.stack.objects.cluster_view import ClusterView
@@ -32,23 +30,6 @@ def steps_of(cluster: str, desired: Mapping[Key, Desired]) -> dict[Key, StepReso
         for k, d in desired.items()
         if isinstance(d.resource, StepResource) and k.cluster == cluster
     }
-
-
-def with_current_fingerprint(
-    record: Recorded, desired: Desired | None, lab: LabAdapters, key: bytes
-) -> Recorded:
-    """Return a step's state record, with a fingerprint from Forge 0.1 or 0.2 converted to today's hash.
-
-    This keeps an unchanged step from running again after an upgrade of Forge. Any other record is returned as
-    it is.
-    """
-    step = desired and desired.resource
-    if desired and desired.fingerprint not in ("", record.fingerprint) and isinstance(step, StepResource):
-        with suppress(ForgeError):
-            released = fingerprint(step, lab.files.within(step.root).unwatched(), released=True)
-            if keyed(replace(record, fingerprint=released), key) == record:
-                return replace(record, fingerprint=desired.fingerprint)
-    return record
 
 
 def check_drift(

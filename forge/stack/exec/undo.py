@@ -11,7 +11,6 @@ import hmac
 import json
 import re
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
@@ -28,7 +27,7 @@ from forge.stack.objects.cluster_view import ClusterView
 
 FOLDER = "secrets/_undo"
 """The folder of the saved undo commands, relative to the state directory."""
-_DAMAGED = (ValueError, KeyError, TypeError)
+DAMAGED = (ValueError, KeyError, TypeError)
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +38,8 @@ class Undo:
         step: The step's name, for error messages.
         cluster_id, at: The id of the cluster for which the step ran, and the Unix time at which it ran.
         is_done: True if the `exec` step's main command succeeded. Otherwise a failing undo is only a warning.
-        root, state_dir: The folder of forge.yaml and the state directory when the step ran. They are empty if
-            an earlier version of Forge saved the undo.
+        root, state_dir: The folder of forge.yaml and the state directory when the step ran. They are empty in
+            a file of 0.3.0, until `forge.app.migration` fills them in.
     """
 
     step: str
@@ -70,21 +69,6 @@ class Undo:
 
         env = {name: follow(value) for name, value in self.invocation.env.items()}
         return replace(self, argv=tuple(map(follow, self.argv)), invocation=replace(self.invocation, env=env))
-
-
-def note_origin(files: Files, root: Path, state_dir: Path) -> None:
-    """Write a moved lab's former folders into the saved undo commands that lack them.
-
-    Earlier versions of Forge did not save those folders, which are needed to update the paths in an undo
-    command.
-    """
-    for name in files.folder(f".forge/{FOLDER}") or ():
-        output = StepOutput(UNDO, f".forge/{FOLDER}/{name}")
-        # A damaged file is reported later, when its undo is due to run.
-        with suppress(*_DAMAGED):
-            undo = _parse(files.read(output.name))
-            if not undo.root:
-                replace(undo, root=str(root), state_dir=str(state_dir)).save(output, files)
 
 
 def effect_of(resource: StepResource, fields: object) -> StepOutput:
@@ -171,13 +155,13 @@ def _load(output: StepOutput, context: ApplyContext) -> Undo | None:
     if not files.exists(output.name):
         return None
     try:
-        undo = _parse(files.read(output.name))
-    except _DAMAGED:
+        undo = parse(files.read(output.name))
+    except DAMAGED:
         raise _failed("an exec step", "its saved command is damaged", output, context) from None
     return undo.moved(_moved_folders(undo, files))
 
 
-def _parse(data: bytes) -> Undo:
+def parse(data: bytes) -> Undo:
     saved = json.loads(data)
     return Undo(**{**saved, "invocation": Invocation(**saved["invocation"])})
 

@@ -1,7 +1,7 @@
 """A file that is given by name selects only its own lab."""
 
+import json
 import shutil
-from dataclasses import replace
 
 import pytest
 
@@ -23,7 +23,9 @@ def fake(request, tmp_path):
     fake.write(OWN)
     fake.up()
     if request.param != "state":
-        fake.lab.store.write(replace(fake.lab.state(), file=""))
+        stored = json.loads(fake.lab.store.path.read_text()) | {"version": 3}
+        del stored["file"]
+        fake.lab.store.path.write_text(json.dumps(stored))
     return fake
 
 

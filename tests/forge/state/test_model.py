@@ -55,7 +55,7 @@ def test_state_round_trips_through_json(state: State) -> None:
 @pytest.mark.parametrize(
     ("change", "why"),
     [
-        pytest.param({"version": 4}, "has version 4, this Forge reads up to 3", id="newer"),
+        pytest.param({"version": 5}, "has version 5, this Forge reads up to 4", id="newer"),
         pytest.param(
             {"apiVersion": "forge.praxis.dev/state/v2"},
             "apiVersion is 'forge.praxis.dev/state/v2'",
