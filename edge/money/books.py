@@ -75,7 +75,7 @@ def read_upstream_books(
 def upstream_costs(by_payee: Costs, by_model: Mapping[tuple[str, str], float]) -> Costs:
     """Return the USD paid to each upstream on each day.
 
-    Releases before 0.5.0 recorded only the model. Such spend goes to the model's ANY_EXTERNAL payee.
+    Spend that another program has added to the totals alone goes to the model's ANY_EXTERNAL payee.
     """
     costs: Costs = {}
     without_payee = defaultdict(float, by_model)

@@ -4,7 +4,7 @@ store_files  by key prefix, how many usage files the store last counted; 0 if th
 outage       by key prefix, what this file has booked since the outage began
 
 Both are in the file, so that its workers spend one share together and a restart changes nothing. They are
-created on first use, and earlier releases ignore them. Everything here blocks.
+created on first use. Everything here blocks.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _TABLES: Final = (
         PRIMARY KEY (prefix, kind, name, detail, day)
     ) WITHOUT ROWID""",
 )
-# A file that an earlier release has shared knows of no other, until the store has counted them.
+# A file that was shared before it had these tables knows of no other, until the store has counted them.
 _FIRST_COUNT: Final = (
     "INSERT OR IGNORE INTO store_files SELECT ?1, EXISTS (SELECT 1 FROM shares WHERE prefix = ?1)"
 )

@@ -5,7 +5,7 @@ becomes a share under that name, as in `edge.money.shares`. Its version is the m
 a copy from the middle of a run gives way to the original. A file brings these shares to its first store,
 where the past that two copies have in common therefore counts once. Requests do no work for this.
 
-Releases up to 0.6.0 name no runs. `edge.money.copies` deals with copies of their files.
+`edge.money.copies` deals with copies of files that recorded no runs.
 """
 
 from __future__ import annotations

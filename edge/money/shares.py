@@ -9,7 +9,7 @@ all rows is therefore what was spent elsewhere. That record travels with the fil
 backup counts nothing twice, and a lost file's spend stays in the shares. Comparing the record with the whole
 books finds what no writer has booked, such as the requests of a release without shares.
 
-The table stands beside the others, and earlier releases ignore it. Functions that take a database block.
+Functions that take a database block.
 """
 
 from __future__ import annotations

@@ -263,7 +263,8 @@ def _credit(
     checks_all = sharing.checks_all
     if sharing.checks_upstreams and not checks_all:
         checks_all = _has_uncredited_upstreams(database, table, month, gains)
-        # Only gateways of 0.7.0 need this, after an upstream has joined an account or changed it.
+        # Stored shares that do not name their account's upstreams count up to the account's shared total. So
+        # that total must follow when an upstream joins an account or changes it.
         gains |= table.uncredited_of_kind("account", read_upstream_books(database, month, batch.payees))
     if checks_all:
         gains = table.uncredited(read_books(database, month, batch.payees))

@@ -42,8 +42,6 @@ _ROWS: Final = """
     SELECT tenant, key, is_paid, input_tokens, output_tokens, cache_read_tokens, cache_write_tokens, usd
     FROM usage WHERE day = ? AND model = ?
 """
-_PAYEES: Final = "SELECT billed_as, usd FROM spending WHERE day = ? AND model = ?"
-_TAKE_FROM_PAYEE: Final = "UPDATE spending SET usd = usd - ? WHERE day = ? AND model = ? AND billed_as = ?"
 
 Charges = dict[ChargeKey, Charge]
 Rule = Callable[[Charges], Charges]
@@ -229,7 +227,7 @@ def correct(file: Path, day: str, model: str, rule: Rule) -> Correction:
     """
     try:
         with writing(file) as database, closing(LivenessLock(file)) as liveness_lock:
-            itemise_earlier_releases(database, day, model)
+            add_free_charges(database, day, model)
             charges = read_charges(database, day, model)
             live = reservations.read_live(database, liveness_lock)
             if is_running(live, day, model):  # their ends take these charges back
@@ -276,37 +274,18 @@ def read_charges(database: sqlite3.Connection, day: str, model: str) -> Charges:
     return charges
 
 
-def itemise_earlier_releases(database: sqlite3.Connection, day: str, model: str) -> None:
-    """Add itemised charges for a model's totals on *day* that have none, without changing any total.
+def add_free_charges(database: sqlite3.Connection, day: str, model: str) -> None:
+    """Add a charge of 0 USD for each key, if a model's requests on *day* have neither costs nor charges.
 
-    Releases before 0.6.0 wrote only totals. Nothing says whether those USD were reported or computed, so they
-    all get the basis SHARE.
+    A correction can then divide the vendor's total among the keys by their tokens.
     """
-    rows: dict[UsageKey, Charge] = {}
-    for tenant, key, is_paid, *tokens, usd in database.execute(_ROWS, (day, model)):
-        row = Charge(*tokens)
-        row.usd = usd
-        rows[UsageKey(day, tenant, key, model, bool(is_paid))] = row
-    by_payee: dict[str, float] = dict(database.execute(_PAYEES, (day, model)).fetchall())
-    itemised = read_charges(database, day, model)
-    has_no_costs = not itemised and all(row.usd <= ROUNDING_USD for row in rows.values())
-    for charge_key, charge in itemised.items():
-        rows[charge_key.usage].add(charge, -1)
-        by_payee[charge_key.billed_as] -= charge.usd
-    payees = {billed_as: usd for billed_as, usd in by_payee.items() if usd > ROUNDING_USD}
-    for billed_as, usd in payees.items():
-        database.execute(_TAKE_FROM_PAYEE, (usd, day, model, billed_as))
+    rows = database.execute(_ROWS, (day, model)).fetchall()
+    if read_charges(database, day, model) or any(usd > ROUNDING_USD for *_, usd in rows):
+        return
     entries = Entries()
-    for usage_key, rest in rows.items():
-        if rest.usd <= ROUNDING_USD and not has_no_costs:
-            continue
-        if len(payees) <= 1:
-            rest.long_cache_write_tokens = 0
-            entries.charges[ChargeKey(usage_key, next(iter(payees), ANY_EXTERNAL), "", Basis.SHARE)] = rest
-            continue
-        for billed_as, usd in payees.items():  # it did not record which key used which upstream
-            share = Charge(usd=rest.usd * usd / sum(payees.values()))
-            entries.charges[ChargeKey(usage_key, billed_as, "", Basis.SHARE)] = share
+    for tenant, key, is_paid, *tokens, _ in rows:
+        usage_key = UsageKey(day, tenant, key, model, bool(is_paid))
+        entries.charges[ChargeKey(usage_key, ANY_EXTERNAL, "", Basis.SHARE)] = Charge(*tokens)
     book(database, entries)
 
 

@@ -1,4 +1,6 @@
-"""Backfill the per-key usage breakdowns that releases up to 0.7.0 did not write to the usage file.
+"""Add per-key usage breakdowns for the usage file's charges that have none, as those of 0.7.0.
+
+This cannot be done when the file is opened, because it needs the gateway's runs as a store counts them.
 
 With them, any gateway can correct those days. Two copies of a file must not both add the charges that they
 have in common. So a day's breakdowns are named after the first run (see `edge.money.runs`) that spent
@@ -35,7 +37,7 @@ _DAYS_OF_NAMED_RUNS: Final = """
 def break_down_month(database: sqlite3.Connection, month: str) -> None:
     """Backfill the per-key usage breakdowns for the days of *month* that release 0.7.0 recorded.
 
-    Days from earlier releases do not say which gateway run recorded them, and are left to `reprice`.
+    Days that do not say which gateway run recorded them are left to `reprice`.
     """
     for (day,) in database.execute(_DAYS_OF_NAMED_RUNS, (NO_STORE, month, f"{UNNAMED}%")).fetchall():
         break_down(database, day, without_breakdown(database, day))

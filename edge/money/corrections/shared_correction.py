@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from edge.money import breakdowns
 from edge.money.bill import read_month
-from edge.money.corrections.correction import Charges, Correction, Rule, itemise_earlier_releases, summarise
+from edge.money.corrections.correction import Charges, Correction, Rule, add_free_charges, summarise
 from edge.money.corrections.earlier_charges import break_down, without_breakdown
 from edge.money.shares import UNPRICED_REQUESTS, Breakdown, Item, Share, for_all_gateways, gains_from
 from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
@@ -112,7 +112,7 @@ class SharedDay:
         """
         paid_models = "SELECT DISTINCT model FROM usage WHERE day = ? AND (is_paid OR usd > 0)"
         for (model,) in database.execute(paid_models, (self._day,)).fetchall():
-            itemise_earlier_releases(database, self._day, model)
+            add_free_charges(database, self._day, model)
         entries = without_breakdown(database, self._day)
         for item, amount in gains_from(self._day, entries).items():
             if item.kind != "account" and amount > self._rest[item] + DRIFT_USD:

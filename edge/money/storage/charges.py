@@ -1,7 +1,6 @@
 """Itemised charges in the usage file: which upstream was paid, for which tokens, and on what evidence.
 
-These tables stand beside `usage`, so a release without them can still share the file. What such a release has
-spent shows as the difference between `usage` and them. Every function that takes a database blocks.
+These tables stand beside `usage`, which has the totals. Every function that takes a database blocks.
 """
 
 from __future__ import annotations

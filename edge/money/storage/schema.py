@@ -7,14 +7,17 @@ shares, run                       what every gateway of a store has spent: see `
 breakdowns                        which process booked what: see `breakdowns`
 sums                              the totals over all tenants, for each day and month
 store_files, outage               what may be spent while the store is down: see `outage`
+itemised                          see `migration`
 
 A paid request reads `sums`, so that its check does not slow down with more tenants or days. Triggers maintain
-that table, so it stays right when an earlier release or an operator writes to the file.
+that table, so it stays right when another program writes to the file.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
+
+from edge.money.storage import migration
 
 if TYPE_CHECKING:
     import sqlite3
@@ -31,7 +34,7 @@ Gateways exchange these rows through the store, as they exchange their spend.
 UNNAMED: Final = "unnamed-"
 """The prefix of the `writer` column for spend that cannot be attributed to a run of the gateway.
 
-A run lasts from one start to the next. Releases up to 0.6.0 did not record runs in the usage file.
+A run lasts from one start to the next. Spend from before the file had a `run` table has such a name.
 """
 
 _TABLES: Final = (
@@ -117,12 +120,14 @@ _PERIODS: Final = ("@.day", f"substr(@.day, 1, 7) || '{WHOLE_MONTH}'")
 
 
 def create(database: sqlite3.Connection) -> None:
-    """Create the usage file's missing tables and triggers, within the caller's transaction. Blocks.
+    """Create the usage file's missing tables and migrate it, within the caller's transaction. Blocks."""
+    if not has_table(database, "sums"):
+        _add_tables(database)
+    if not has_table(database, migration.MARK):
+        migration.migrate(database)
 
-    A file that has the `sums` table is taken to be complete, and is left unchanged.
-    """
-    if has_table(database, "sums"):
-        return
+
+def _add_tables(database: sqlite3.Connection) -> None:
     database.execute(f"PRAGMA user_version = {VERSION}")
     for table in _TABLES:
         database.execute(f"CREATE TABLE IF NOT EXISTS {table}")

@@ -51,7 +51,7 @@ def has_content(file: Path) -> bool:
 def last_number(database: sqlite3.Connection) -> int:
     """Return the sequence number of the usage file's last transaction, kept in `PRAGMA application_id`.
 
-    It is 0 if only releases up to 0.7.0 have written to the file.
+    It is 0 if no transaction of the file was numbered.
     """
     return int(database.execute("PRAGMA application_id").fetchone()[0])
 

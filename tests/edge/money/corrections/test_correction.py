@@ -9,10 +9,10 @@ from edge.money.bill import read_bill
 from edge.money.caps import Reservation
 from edge.money.corrections.correction import (
     Correction,
+    add_free_charges,
     at_prices,
     correct,
     is_running,
-    itemise_earlier_releases,
     read_charges,
     to_total,
 )
@@ -151,30 +151,10 @@ def test_a_running_requests_estimate_is_corrected_only_once_its_gateway_is_dead(
         correct(file, AFTER, "chat", to_total(1))
 
 
-@pytest.mark.parametrize(
-    ("by_upstream", "added"),
-    [
-        pytest.param({}, {"": Charge(7, usd=5)}, id="0.4.0 named no upstream"),
-        pytest.param({"old": 5}, {"old": Charge(7, usd=5)}, id="one upstream"),
-        pytest.param({"a": 3.5, "b": 1.5}, {"a": Charge(usd=3.5), "b": Charge(usd=1.5)}, id="two upstreams"),
-    ],
-)
-def test_the_totals_of_an_earlier_release_become_charges_once(tables, by_upstream, added):
-    recent = {key(): TEXT, key("bob"): Charge(9, 0, 0, 2, 2, usd=1.0)}
-    book(tables, entries_of(recent))
-    add_rows(tables, {key("bob").usage: Amounts(1, 7, 0, 0, 2, usd=5.0)})
-    tables.executemany(f"INSERT INTO spending VALUES ('{DAY}', 'chat', ?, ?)", by_upstream.items())
-    for _ in range(2):
-        itemise_earlier_releases(tables, DAY, "chat")
-        shares = {key("bob", Basis.SHARE, name): charge for name, charge in added.items()}
-        assert read_charges(tables, DAY, "chat") == recent | shares
-        assert tables.execute("SELECT sum(usd) FROM spending").fetchone() == (105,)
-
-
-@pytest.mark.parametrize(("usd", "tenants"), [(0.0, ["alice", "bob"]), (1.0, ["bob"])])
-def test_earlier_requests_without_a_cost_are_charged_only_if_none_has_one(tables, usd, tenants):
+@pytest.mark.parametrize(("usd", "tenants"), [(0.0, ["alice", "bob"]), (1.0, [])])
+def test_requests_without_a_cost_are_charged_only_if_none_has_one(tables, usd, tenants):
     add_rows(tables, {key().usage: Amounts(1, 7), key("bob").usage: Amounts(1, 7, usd=usd)})
-    itemise_earlier_releases(tables, DAY, "chat")
+    add_free_charges(tables, DAY, "chat")
     assert [each.usage.tenant for each in read_charges(tables, DAY, "chat")] == tenants
 
 
