@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import re
+import durationpy
 
 from e2e.bounds import LabTimings
 from e2e.lab.grid_lab import CONTROL, EAST, NETWORK, US, GridLab, LabUnavailable
 from e2e.lab.kube import GRID, LEASE, Object
-
-_UNIT_S = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
 
 
 def read_timings(lab: GridLab) -> LabTimings:
@@ -43,7 +41,4 @@ def _age_limits(config: Object) -> list[float]:
 
 
 def _seconds(duration: str) -> float:
-    match = re.fullmatch(r"(\d+)(ms|s|m|h)", duration)
-    if match is None:
-        raise ValueError(f"duration {duration!r}")
-    return int(match[1]) * _UNIT_S[match[2]]
+    return durationpy.from_str(duration).total_seconds()

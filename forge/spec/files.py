@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-import codecs
 import errno
+import io
 import posixpath
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 from typing import Protocol
+
+import webencodings
 
 MAX_TEMPLATE_BYTES = 1024 * 1024
 """The maximum size of a template file, or of a file that forge.yaml includes."""
@@ -72,10 +74,8 @@ class FolderFiles:
         try:
             if not target.is_file() or target.stat().st_size > MAX_TEMPLATE_BYTES:
                 return None
-            with target.open("rb") as file:
-                # Windows PowerShell writes redirected output as UTF-16 with a byte order mark.
-                is_utf16 = file.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-            return target.read_text("utf-16" if is_utf16 else "utf-8")
+            text, _ = webencodings.decode(target.read_bytes(), "utf-8", errors="strict")
+            return io.StringIO(text, newline=None).read()
         except OSError, UnicodeDecodeError:
             return None
 

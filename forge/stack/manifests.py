@@ -5,7 +5,6 @@ Lists are expanded, and all problems are reported together. Schema validation is
 
 from __future__ import annotations
 
-import codecs
 import json
 import posixpath
 import re
@@ -13,13 +12,13 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+import webencodings
 import yaml
 
 from forge import kubeyaml
 from forge.errors import OperationFailed, Place
 from forge.plan.objects import Object
 
-_UTF16_BOMS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 KUSTOMIZATION_FILES = frozenset({"kustomization.yaml", "kustomization.yml", "Kustomization"})
 
 
@@ -103,7 +102,7 @@ def identity(obj: Object) -> tuple[str, str, str, str]:
 
 def _read(file: str, data: bytes) -> Iterator[ManifestDocument | _Problem]:
     try:
-        text = data.decode("utf-16" if data.startswith(_UTF16_BOMS) else "utf-8-sig")
+        text, _ = webencodings.decode(data, "utf-8", errors="strict")
     except UnicodeDecodeError as error:
         line = data[: error.start].count(b"\n") + 1
         yield _Problem(Place(file, line, 1), "this is not UTF-8 text")

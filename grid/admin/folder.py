@@ -19,11 +19,11 @@ A site without Kubernetes has the files of `grid.admin.host_documents` in place 
 
 from __future__ import annotations
 
-import codecs
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+import webencodings
 import yaml
 from cryptography.exceptions import UnsupportedAlgorithm
 
@@ -140,5 +140,5 @@ class GridFolder:
 
 def _plain_utf8(data: bytes) -> bytes:
     """Convert text from Windows tools, in UTF-16 or with a byte order mark, to plain UTF-8."""
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return data.decode("utf-16").encode() if is_utf16 else data.removeprefix(codecs.BOM_UTF8)
+    text: str = webencodings.decode(data, "utf-8", errors="surrogateescape")[0]
+    return text.encode(errors="surrogateescape")

@@ -6,18 +6,15 @@ Downloads are cached by checksum, so later labs need no network. Cached files ar
 from __future__ import annotations
 
 import hashlib
+import threading
 from collections.abc import Mapping
 from pathlib import Path
 
 from forge import atomic
 from forge.errors import OperationFailed
+from forge.host.tools.downloads import fetch
 from forge.plan.interfaces.progress import Progress
 from forge.plan.resources import PinnedFile
-
-_MAX_BYTES = 16 * 1024 * 1024
-"""The size limit of a download. MetalLB's manifest is about 80 KB."""
-
-_TIMEOUT_S = 30.0
 
 
 def read(file: PinnedFile, environ: Mapping[str, str], progress: Progress) -> bytes:
@@ -63,22 +60,13 @@ def _local(path: Path) -> bytes:
 
 
 def _download(url: str, progress: Progress) -> bytes:
-    import httpx  # slow, and most commands download nothing
-
     progress(f"downloading {url}")
     try:
-        with httpx.stream("GET", url, follow_redirects=True, timeout=_TIMEOUT_S) as response:
-            response.raise_for_status()
-            data = b""
-            for chunk in response.iter_bytes():
-                data += chunk
-                if len(data) > _MAX_BYTES:
-                    raise _cannot_get(url, f"it is larger than {_MAX_BYTES // 2**20} MiB", "check the URL")
-            return data
-    except httpx.HTTPError as error:
+        return fetch(url, threading.Event())
+    except OperationFailed as error:
         hint = "check the network, or download it elsewhere and name it with manifest.path"
-        failed = _cannot_get(url, str(error) or type(error).__name__, hint)
-        failed.is_transient = isinstance(error, httpx.TransportError)
+        failed = _cannot_get(url, error.why, hint)
+        failed.is_transient = error.is_transient
         raise failed from error
 
 

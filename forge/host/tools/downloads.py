@@ -28,7 +28,7 @@ def download(url: str, sha256: str, cache: Path, cancel: Cancel) -> bytes:
         data = cached.read_bytes()
         if hashlib.sha256(data).hexdigest() == expected:
             return data
-    data = _fetch(url, cancel)
+    data = fetch(url, cancel)
     found = hashlib.sha256(data).hexdigest()
     if found != expected:
         raise _checksum_mismatch(url, expected, found)
@@ -38,7 +38,7 @@ def download(url: str, sha256: str, cache: Path, cancel: Cancel) -> bytes:
     return data
 
 
-def _fetch(url: str, cancel: Cancel) -> bytes:
+def fetch(url: str, cancel: Cancel) -> bytes:
     """GET a URL, following only HTTPS redirects. Raises OperationFailed FG0738, Interrupted."""
     import httpx  # slow, and most commands download nothing
 

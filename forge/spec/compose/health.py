@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import re
+import durationpy
 
 from forge.spec.compose.project import Fields, Project
 
-_UNIT_MS = {"h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1, "µs": 1e-3, "ns": 1e-6}
 _DEFAULT_MS = 30_000
 _DEFAULT_RETRIES = 3
 _MAX_RETRIES = 300
@@ -42,8 +41,7 @@ def health_check(name: str, project: Project) -> Fields | None:
 
 def milliseconds(go_duration: str) -> int:
     """Convert a duration as Go prints it, such as `1m30s`, to milliseconds."""
-    parts = re.findall(r"([0-9.]+)(h|ms|m|s|µs|ns)", go_duration)
-    return round(sum(float(number) * _UNIT_MS[unit] for number, unit in parts))
+    return round(abs(durationpy.from_str(go_duration or "0")).total_seconds() * 1000)
 
 
 def duration(ms: int) -> str:

@@ -14,8 +14,6 @@ from forge.spec.procfile import DEFAULT_PORT, ENV_FILE, procfile_lines, procfile
 from forge.spec.reuse.errors import ReuseError
 from forge.spec.source import Document
 
-_BOM = "\ufeff"
-
 
 def procfile_document(name: str, text: str, env_text: str | None) -> Document:
     """Translate a Procfile into a document with one service for each process.
@@ -25,7 +23,7 @@ def procfile_document(name: str, text: str, env_text: str | None) -> Document:
     """
     folder = posixpath.dirname(name)
     env_file = posixpath.join(folder, ENV_FILE)
-    lines = procfile_lines(text.removeprefix(_BOM), name)
+    lines = procfile_lines(text, name)
     commands = {service: line.command for service, line in lines.items()}
     first_port = _first_port(env_file, env_text or "")
     builder = NodeBuilder({}, {})
@@ -42,7 +40,7 @@ def procfile_document(name: str, text: str, env_text: str | None) -> Document:
 
 def _first_port(env_file: str, text: str) -> int:
     port = str(DEFAULT_PORT)
-    for binding in parse_stream(io.StringIO(text.removeprefix(_BOM), newline=None)):
+    for binding in parse_stream(io.StringIO(text)):
         if binding.key == "PORT" and binding.value:
             port = binding.value
     if not re.fullmatch("[0-9]{1,5}", port):

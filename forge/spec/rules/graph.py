@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Iterable, Mapping
+from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
 
@@ -12,12 +13,11 @@ def find_cycles[N: Hashable](needs: Mapping[N, Collection[N]]) -> list[tuple[N, 
     Of overlapping cycles only one is returned. Nodes that are not keys have no dependencies. Each cycle
     starts at its earliest node in *needs*.
     """
-    left = {node: [n for n in below if n in needs] for node, below in needs.items()}
-    found: list[tuple[N, ...]] = []
-    while left := _drop_acyclic(left):
-        cycle = _walk(left)
+    left = dict(needs)
+    found = []
+    while cycle := _first_cycle(left):
         found.append(cycle)
-        left = {n: below for n, below in left.items() if n not in cycle}
+        left = {node: below for node, below in left.items() if node not in cycle}
     return found
 
 
@@ -41,36 +41,16 @@ def without_cycles[N: Hashable](
     return list(kept)
 
 
-def _drop_acyclic[N: Hashable](needs: Mapping[N, Collection[N]]) -> dict[N, list[N]]:
-    """Return the part of a dependency graph whose nodes are on a cycle or depend on one.
-
-    It repeatedly removes the nodes without dependencies.
-    """
-    waiting = {node: sum(n in needs for n in below) for node, below in needs.items()}
-    needed_by: dict[N, list[N]] = {}
+def _first_cycle[N: Hashable](needs: Mapping[N, Collection[N]]) -> tuple[N, ...]:
+    # The sorter searches from a node to those that follow it, so the edges are reversed.
+    sorter = TopologicalSorter[N](dict.fromkeys(needs, ()))
     for node, below in needs.items():
-        for n in below:
-            needed_by.setdefault(n, []).append(node)
-    free = [node for node, count in waiting.items() if count == 0]
-    while free:
-        for node in needed_by.get(free.pop(), ()):
-            waiting[node] -= 1
-            if waiting[node] == 0:
-                free.append(node)
-    return {node: [n for n in below if waiting.get(n)] for node, below in needs.items() if waiting[node]}
-
-
-def _walk[N: Hashable](needs: Mapping[N, Collection[N]]) -> tuple[N, ...]:
-    """Return a cycle of a dependency graph, found by following each node's first dependency.
-
-    Every node must have a dependency.
-    """
-    order = {node: position for position, node in enumerate(needs)}
-    trail: list[N] = []
-    at = next(iter(needs))
-    while at not in trail:
-        trail.append(at)
-        at = next(iter(needs[at]))
-    cycle = trail[trail.index(at) :]
-    first = min(range(len(cycle)), key=lambda i: order[cycle[i]])
-    return tuple(cycle[first:] + cycle[:first])
+        for needed in below:
+            sorter.add(needed, node)
+    try:
+        sorter.prepare()
+    except CycleError as error:
+        cycle = error.args[1][:-1]
+        first = cycle.index(next(node for node in needs if node in cycle))
+        return (*cycle[first:], *cycle[:first])
+    return ()

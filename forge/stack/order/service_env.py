@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 from collections.abc import Iterator
 
+import webencodings
 from dotenv.parser import parse_stream
 
 from forge.errors import UsageError
@@ -48,7 +49,7 @@ def read_env_file(path: str, files: Files) -> Iterator[tuple[str, str]]:
 def read_text(path: str, files: Files) -> str:
     data = files.read(path)
     try:
-        text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
+        text: str | None = webencodings.decode(data, "utf-8", errors="strict")[0]
     except UnicodeDecodeError:
         text = None
     if text is None or "\0" in text:

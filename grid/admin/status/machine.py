@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Mapping
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
 
+import httpx
 import yaml
 
 from grid.admin.folder import AdminError
@@ -29,7 +29,6 @@ from grid.kube.api import CONFIG_MAP
 from grid.mesh.addresses import join, split
 
 _TIMEOUT_S = 5.0
-_MAX_BYTES = 1 << 24
 _CONFIG_REJECTED = "praxis_config_rejected 1.0"
 _DEFAULT_ADMIN_ADDRESS = "127.0.0.1:9090"
 
@@ -188,9 +187,7 @@ def _unready_reasons(address: str) -> list[str] | None:
 
 def _get(address: str, path: str) -> tuple[int, str] | None:
     try:
-        with closing(HTTPConnection(address, timeout=_TIMEOUT_S)) as connection:
-            connection.request("GET", path)
-            response = connection.getresponse()
-            return response.status, response.read(_MAX_BYTES).decode(errors="replace")
-    except OSError, ValueError, HTTPException:
+        response = httpx.get(f"http://{address}{path}", timeout=_TIMEOUT_S, trust_env=False)
+    except httpx.HTTPError, httpx.InvalidURL, UnicodeError:
         return None
+    return response.status_code, response.text

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import http.server
+import ssl
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -17,6 +18,7 @@ from forge.host.metallb.install import MetalLB
 from forge.plan.resources import BalancerResource, PinnedFile
 from forge.plan.values import Owner
 from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
+from tests.kit.certs import Authority
 
 pytestmark = pytest.mark.slow
 
@@ -213,7 +215,7 @@ class TestDownload:
     @pytest.fixture
     def url(self, asked: list[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[str]:
         monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-        for name in ("HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"):
+        for name in ("HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"):
             monkeypatch.delenv(name, raising=False)
 
         class Answer(http.server.BaseHTTPRequestHandler):
@@ -227,8 +229,14 @@ class TestDownload:
                 """Suppress request logging."""
 
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Answer)
+        authority = Authority(tmp_path)
+        leaf = authority.leaf("127.0.0.1")
+        monkeypatch.setenv("SSL_CERT_FILE", str(authority.path))
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(leaf.certificate, leaf.key)
+        server.socket = context.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield f"http://127.0.0.1:{server.server_port}"
+        yield f"https://127.0.0.1:{server.server_port}"
         server.shutdown()
         server.server_close()
 
@@ -238,7 +246,7 @@ class TestDownload:
         assert wanted.manifest is not None
         by_url = PinnedFile(url=f"{url}/metallb.yaml", sha256=str(wanted.manifest.sha256).upper())
         install(replace(wanted, manifest=by_url))
-        install(replace(wanted, manifest=replace(by_url, url="http://127.0.0.1:9/nobody")))
+        install(replace(wanted, manifest=replace(by_url, url="https://127.0.0.1:9/nobody")))
         assert asked == ["/metallb.yaml"]
 
     def test_a_tampered_cache_is_not_trusted(
@@ -276,7 +284,7 @@ class TestDownload:
 
     def test_a_network_failure_is_transient(self, install: Any, wanted: BalancerResource, url: str) -> None:
         with pytest.raises(OperationFailed) as failed:
-            install(replace(wanted, manifest=PinnedFile(url="http://127.0.0.1:9/", sha256="0" * 64)))
+            install(replace(wanted, manifest=PinnedFile(url="https://127.0.0.1:9/", sha256="0" * 64)))
         assert (failed.value.code, failed.value.is_transient) == ("FG0714", True)
 
 
