@@ -28,7 +28,7 @@ from dataclasses import dataclass
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness.states import Cause, Verdict, not_judged
 from forge.stack.readiness.conditions import WaitCondition, WaitState, evaluate_condition
-from forge.stack.readiness.released_labs import READY_DOES_NOT_COUNT
+from forge.stack.readiness.exempt_kinds import READY_DOES_NOT_COUNT
 from forge.stack.readiness.status_conditions import (
     NOT_OBSERVED,
     all_conditions,
