@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import threading
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
@@ -155,7 +155,8 @@ class Timeline:
                 lapses = checks.lapses(self.runner.lab, options)
                 idle = {(span.name, span.at): self._why_idle(span, options) for span in holding}
                 self._find_spared_clients(holding, options)
-            if self.faults() == before:  # otherwise another command was changing the faults meanwhile
+            # Otherwise another command was changing the faults meanwhile.
+            if _periods(self.faults()) == _periods(before):
                 self._idle.update(idle)
                 for span in holding:
                     if span.name in lapses:
@@ -307,3 +308,7 @@ class Timeline:
                     lost.append(Activity(self.started if is_older else now, INJECTED, name))
         self._activity.update(dict.fromkeys(lost))
         self._read_at = now
+
+
+def _periods(spans: Iterable[FaultSpan]) -> list[tuple[str, float, float, float, float]]:
+    return [(span.name, span.at, span.in_effect_at, span.ending_at, span.ended_at) for span in spans]

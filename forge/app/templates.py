@@ -17,6 +17,7 @@ import yaml
 from forge.errors import OperationFailed, UsageError
 from forge.spec.compose.sources import DEFAULT_FILES, is_compose_file
 from forge.spec.rules.names import MAX_DERIVED
+from forge.threads import IMPORT_LOCK
 
 _PACKAGES = Path(__file__).parents[2]
 _BUNDLED = _PACKAGES / "forge" / "_project"
@@ -36,8 +37,9 @@ def known_templates() -> list[str]:
 
 def with_schema(files: dict[Path, bytes], config: Path) -> dict[Path, bytes]:
     """Return a new lab's files with the JSON schema, and with the comment that points an editor to it."""
-    from forge.spec.init import SCHEMA_COMMENT, SCHEMA_FILE
-    from forge.spec.schema import schema
+    with IMPORT_LOCK:
+        from forge.spec.init import SCHEMA_COMMENT, SCHEMA_FILE
+        from forge.spec.schema import schema
 
     files = {**files, config: SCHEMA_COMMENT.encode() + files[config]}
     if not config.with_name(SCHEMA_FILE).exists():

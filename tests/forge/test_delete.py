@@ -31,6 +31,7 @@ EXEMPT = {
     "app/state_cleanup.py:delete_state": "Forge's own files, at the end of `down`",
     "app/reconcile/executor.py:_remove": "a kind's `remove`, which this test covers",
     "cli/fault_run.py:_clear_report": "the files of an earlier sweep or drill",
+    "spec/images.py": "a list",
     "spec/schema.py": "a list",
     "stack/order/dependencies.py": "a list",
 }

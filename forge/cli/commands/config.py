@@ -140,7 +140,10 @@ def init(
             summary += f", which includes {', '.join(choice.files) or compose_file}"
         else:
             files = {lab.config: starter(name).encode()}
-        write_new_files(with_schema(files, lab.config), force=force)
+        all_files = with_schema(files, lab.config)
+        write_new_files(all_files, force=force)
+        for schema in all_files.keys() - files.keys():
+            summary += f"; {schema.name} is for your editor"
         console.lab = find_lab(flags)  # the new file needs no --config
         lines = (summary, console.hint("next: `praxis-forge plan`, then `praxis-forge up`"))
         console.result(lines, {"path": str(lab.config)})

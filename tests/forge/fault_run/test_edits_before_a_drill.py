@@ -20,12 +20,12 @@ def test_restart_loads_a_fix_and_spares_a_store(tmp_path):
 
         forge("up")
         (forge.folder / "web.py").write_text(WEB.replace('== "fixed"', '== "keeps"'))
-        assert "web.py changed after web started" in refusal()
+        assert "web.py changed after clock, web started" in refusal()
         (forge.folder / "db.py").write_text(f"{STORE}\n")
         assert "edits of db.py, so" in refusal("--restart")
         (forge.folder / "db.py").write_text(STORE)
         output, rows = drill(forge, "--url=http://web/", "--restart", check=0)
         assert rows["db"]["outcome"] == "recovered"
         (note,) = (line for line in output.splitlines() if "already running" in line)
-        assert "clock for" in note
+        assert "db for" in note
         assert "web for" not in note

@@ -142,7 +142,7 @@ class TestEmbeddedClusters(ClustersContract):
         about = json.loads((folder / "about.json").read_text())
         (folder / "about.json").write_text(json.dumps({**about, "made": False}))
         found = look(make("east"))[EAST]
-        assert (found.phase, found.detail) == (Phase.BROKEN, "its creation was interrupted")
+        assert (found.phase, found.detail) == (Phase.BROKEN, "its creation did not finish")
         assert create(make("east")) != first
 
     @pytest.mark.long

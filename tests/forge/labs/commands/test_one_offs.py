@@ -100,8 +100,9 @@ def test_a_job_whose_mounted_files_have_changed_is_named_until_it_runs_again(lab
     write_files(lab.folder, {"migrations/.1.sql.swp": "", "migrations/app.sqlite3": ""})
     assert "migrate" not in lab("run", "--rm", "tests").stderr
     write_files(lab.folder, {"migrations/2.sql": ""})
-    for line in ("run --rm tests", "test --service tests", "test -- true", "up tests"):
+    for line in ("run --rm tests", "test --ignore-edits --service tests", "up tests"):
         assert "have changed: 2.sql; to run it, use `" in lab(*line.split()).stderr
+    assert "FG0945" in lab("test", "--", "true", check=6).stderr
     assert "migrate" not in lab("up", "web").stderr
     lab("service", "start", "migrate")
     assert "have changed" not in lab("run", "--rm", "tests").stderr
