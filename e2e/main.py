@@ -101,6 +101,12 @@ def _minutes(given: str | float) -> float:
     return minutes
 
 
+def _lab_file(given: Path | None, in_checkout: Path) -> Path:
+    """Return the lab that --config names, or else this folder's forge.yaml, or else the checkout's lab."""
+    here = Path("forge.yaml")
+    return (given or (here if here.exists() else in_checkout)).absolute()
+
+
 def _bounds(values: Sequence[str]) -> dict[Bound, float]:
     try:
         return {Bound(name): seconds for name, seconds in parse_bounds(values, tuple(Bound)).items()}
@@ -108,7 +114,12 @@ def _bounds(values: Sequence[str]) -> dict[Bound, float]:
         raise typer.BadParameter(str(error), param_hint="'--bound'") from error
 
 
-Config = Annotated[Path, typer.Option("-c", "--config", help="The lab's forge.yaml.")]
+Config = Annotated[
+    Path | None,
+    typer.Option(
+        "-c", "--config", help="The lab's forge.yaml. Default: this folder's, or else the checkout's lab."
+    ),
+]
 Runtime = Annotated[
     Literal["auto", "docker", "podman", "embedded"] | None,
     typer.Option(help="Override spec.runtime.provider."),
@@ -159,7 +170,7 @@ class _Job:
 @main.command()
 def run(  # noqa: PLR0913 - one for each flag
     *,
-    config: Config = _DEFAULT_CONFIG,
+    config: Config = None,
     runtime: Runtime = None,
     name: Name = None,
     inputs: Inputs = None,
@@ -187,7 +198,9 @@ def run(  # noqa: PLR0913 - one for each flag
     needs_fleet = any(scenario.on_fleet for scenario in chosen)
     required = tuple(scenario.name for scenario in chosen)
     job = _Job(scenarios, keep, verbose, out, bounds, needs_fleet=needs_fleet, required=required)
-    _execute(GridLab(config.absolute(), runtime, name, tuple(inputs or ()), delete_data), job)
+    _execute(
+        GridLab(_lab_file(config, _DEFAULT_CONFIG), runtime, name, tuple(inputs or ()), delete_data), job
+    )
 
 
 @main.command()
@@ -198,7 +211,7 @@ def soak(  # noqa: PLR0913 - one for each flag
         float, typer.Option(parser=_minutes, metavar="DURATION", help="Start no new fault after this time.")
     ] = 30,
     rate: Annotated[int, typer.Option(min=1, max=200, metavar="N", help="Requests per second.")] = 50,
-    config: Config = _FLEET_CONFIG,
+    config: Config = None,
     runtime: Runtime = None,
     name: Name = None,
     inputs: Inputs = None,
@@ -216,7 +229,7 @@ def soak(  # noqa: PLR0913 - one for each flag
         raise typer.BadParameter("it must be a number from 0.5 to 720", param_hint="'--minutes'")
     bounds = _bounds(bound or ())
     job = _Job(lambda _: rounds.soak(seed, minutes), keep, verbose, out, bounds, rate, needs_fleet=True)
-    _execute(GridLab(config.absolute(), runtime, name, tuple(inputs or ()), delete_data), job)
+    _execute(GridLab(_lab_file(config, _FLEET_CONFIG), runtime, name, tuple(inputs or ()), delete_data), job)
 
 
 @main.command()
@@ -237,7 +250,7 @@ def bench(  # noqa: PLR0913 - one for each flag
             help="Also measure the router that this starts, with {port}, {urls} and {spare_port} filled in.",
         ),
     ] = None,
-    config: Config = _BENCH_CONFIG,
+    config: Config = None,
     runtime: Runtime = None,
     name: Name = None,
     inputs: Inputs = None,
@@ -252,7 +265,7 @@ def bench(  # noqa: PLR0913 - one for each flag
     """
     from e2e.bench import command
 
-    lab = GridLab(config.absolute(), runtime, name, tuple(inputs or ()), delete_data)
+    lab = GridLab(_lab_file(config, _BENCH_CONFIG), runtime, name, tuple(inputs or ()), delete_data)
     router_command = command.read_router(router)
     names = ",".join(only) if only else None
     batches = command.choose(names, seeds, trace, has_router=bool(router_command))

@@ -42,7 +42,9 @@ def write(runs: Sequence[Run], setting: str, out: Path) -> None:
     """Write bench.json, bench.html and each workload's plot of the time to first token."""
     workloads = _by_workload(runs)
     page = [
-        '<!doctype html><html lang="en"><meta charset="utf-8"><title>grid-e2e bench</title>',
+        '<!doctype html><html lang="en"><meta charset="utf-8">',
+        '<meta name="viewport" content="width=device-width, initial-scale=1">',
+        "<title>grid-e2e bench</title>",
         f"<style>{PAGE_STYLE}svg{{width:49%;margin:.3%;color:#111827}}tr:first-child{{font-weight:600}}</style>",
         "<h1>Routing under load</h1>",
         f'<p class="dim">{escape(setting)}. p50 and p95 are the time to first token of the requests that ',

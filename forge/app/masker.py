@@ -59,7 +59,7 @@ class Masker:
         The lines may be the tail of a log that begins in the middle of a PEM private key, whose remainder is
         masked too. Turn *keys* off for lines that `PrivateKeyLines` has masked.
         """
-        masked = self.text("\n".join(lines), keys=keys).split("\n")
+        masked = self.text("\n".join(line.removesuffix("\r") for line in lines), keys=keys).split("\n")
         return "\n".join(line if len(line) <= _MAX_LINE else f"{line[:_MAX_LINE]}…" for line in masked)
 
     def _size(self) -> tuple[object, ...]:

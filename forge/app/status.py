@@ -89,7 +89,7 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
     look = Look(asked_at, faults_ended_at(state))
     probes = _judge_services(host, desired, live, look)
     probes |= _judge_workloads(lab, live_state, desired_state, live, look, note)
-    probes |= {key: HealthReport(probe) for key, probe in _probe_forwards(adapters, desired, live).items()}
+    probes |= {key: HealthReport(probe) for key, probe in probe_forwards(adapters, desired, live).items()}
     keys = dict.fromkeys([*desired, *state.resources, *live])
     rows = tuple(
         resource_status(
@@ -264,9 +264,10 @@ def _judge_workloads(
     return reports
 
 
-def _probe_forwards(
+def probe_forwards(
     adapters: LabAdapters, desired: Mapping[Key, Desired], live: Mapping[Key, Observed]
 ) -> dict[Key, ProbeResult]:
+    """Try a connection through each running forward."""
     running = {key for key, found in live.items() if found.phase is Phase.RUNNING}
 
     def probe(forward: ForwardResource) -> ProbeResult:

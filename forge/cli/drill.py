@@ -79,7 +79,7 @@ class DrillRun(FaultRun):
             [*summary_lines(result), *edits],
             report.drill_json(result),
             report.junit_xml(result),
-            report.opening_html(result),
+            report.opening_html(result, self.console.hint),
             is_left_broken=bool(result.final_problem) and not isinstance(result.final_problem, RateLimit),
         )
 

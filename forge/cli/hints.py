@@ -14,7 +14,7 @@ _PROGRAM = "praxis-forge"
 # A command in parentheses names the holder of a lock and is not a hint.
 _COMMAND = re.compile(
     rf"(?<![^\s`]){_PROGRAM}(?= (?:(?P<lab>up|down|stop|start|restart|suspend|resume|plan|apply|status"
-    r"|doctor|graph|config|service|cluster|stack|fault|evidence|export|ui|logs|run|exec|test|build|pull|detach)"
+    r"|output|doctor|graph|config|service|cluster|stack|fault|evidence|export|ui|logs|run|exec|test|build|pull|detach)"
     r"|explain|ls|gc)\b)"
 )
 

@@ -55,7 +55,7 @@ class SweepRun(FaultRun):
             list(report.summary_lines(result, hold_s)),
             report.sweep_json(result),
             report.junit_xml(result),
-            opening_html(result, hold_s),
+            opening_html(result, hold_s, self.console.hint),
             is_left_broken=bool(result.final_problem),
         )
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from html import escape
 from typing import Any
 
@@ -149,14 +149,17 @@ def _junit_case(row: TargetResult, result: DrillResult) -> api.JUnitCase:
     return api.JUnitCase(name, output=message) if row.passes else api.JUnitCase(name, failure=message)
 
 
-def opening_html(result: DrillResult) -> str:
-    """Return the HTML of the table and the findings, which the report shows above its timeline."""
+def opening_html(result: DrillResult, complete: Callable[[str], str]) -> str:
+    """Return the HTML of the table and the findings, which the report shows above its timeline.
+
+    *complete* adds the flags that select the lab to the commands in a text.
+    """
     parts = ["<table><tr><th>Target<th>Called by<th>Result<th>Notes</tr>"]
     for row in result.rows:
         style = {Outcome.RECOVERED: "ok", Outcome.SKIPPED: "dim"}.get(row.outcome, "bad")
         parts.append(f"<tr><td>{escape(row.target.label)}<td>{escape(_callers(row.target))}")
         parts.append(f'<td class="{style}">{escape(_result(row))}')
-        parts.append(f'<td class="dim">{"<br>".join(map(escape, _notes(row)))}</tr>')
-    summary = escape("\n".join(summary_lines(result)))
+        parts.append(f'<td class="dim">{"<br>".join(escape(complete(note)) for note in _notes(row))}</tr>')
+    summary = escape("\n".join(map(complete, summary_lines(result))))
     parts.append(f'</table><pre style="white-space:pre-wrap">{summary}</pre><h2>Timeline</h2>')
     return "".join(parts)

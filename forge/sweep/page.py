@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from html import escape
 
 from forge.fault_run.outcome import Outcome
@@ -11,11 +12,14 @@ from forge.sweep.report import failed_text, findings, latency_text, reset_line, 
 _HEADING = "<tr><th>Fault<th>Result<th>Failed<th>Median<th>Slowest<th>Notes</tr>"
 
 
-def opening_html(result: SweepResult, hold_s: float) -> str:
-    """Return the HTML of the findings and the table, which the report shows above its timeline."""
-    parts = [f"<p><b>{escape(line)}</b></p>" for line in findings(result, hold_s)]
-    parts.append(f"<table>{_HEADING}{''.join(map(_row, result.rows))}</table>")
-    parts.append(f"<p>{escape(reset_line(result.survey))}</p>")
+def opening_html(result: SweepResult, hold_s: float, complete: Callable[[str], str]) -> str:
+    """Return the HTML of the findings and the table, which the report shows above its timeline.
+
+    *complete* adds the flags that select the lab to the commands in a text.
+    """
+    parts = [f"<p><b>{escape(complete(line))}</b></p>" for line in findings(result, hold_s)]
+    parts.append(f"<table>{_HEADING}{''.join(_row(row, complete) for row in result.rows)}</table>")
+    parts.append(f"<p>{escape(complete(reset_line(result.survey)))}</p>")
     parts.append("<details><summary>Requests outside the rows</summary><table><tr><th>When<th>Failed</tr>")
     for one in result.intervals:
         parts.append(f'<tr><td>{escape(one.name)}<td class="n">{one.failed}/{one.requests}</tr>')
@@ -23,7 +27,7 @@ def opening_html(result: SweepResult, hold_s: float) -> str:
     return "".join(parts)
 
 
-def _row(row: Row) -> str:
+def _row(row: Row, complete: Callable[[str], str]) -> str:
     style = "bad"
     if row.passes:
         style = "dim" if row.outcome is Outcome.SKIPPED else "ok"
@@ -33,6 +37,6 @@ def _row(row: Row) -> str:
     ]
     for figure in (failed_text(row), latency_text(row.median_s), latency_text(row.slowest_s)):
         cells.append(f'<td class="n">{figure}')
-    notes = filter(None, (*row.notes, row.errors))
+    notes = filter(None, (*map(complete, row.notes), row.errors))
     cells.append(f'<td class="dim">{"<br>".join(map(escape, notes))}')
     return f"<tr>{''.join(cells)}</tr>"

@@ -6,7 +6,7 @@ One definition gives both the command line that a button shows and the API call 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from forge.api import Faults, Item, ItemHealth, Snapshot, fault_kinds
@@ -28,7 +28,7 @@ class FaultButton:
     action: str
     label: str
     arguments: tuple[str, ...]
-    run: Callable[[Faults], object]
+    run: Callable[[Faults], object] = field(compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,14 +75,33 @@ def offers(lab: Snapshot, item_id: str, chosen: Mapping[str, str]) -> list[Group
     if lab.phase != "up" or item is None:
         return []
     duration = _DURATION.of(chosen)
-    restores = [_restore(name) for name in item.faults]
     whole = [_injection(mode, item.id, duration=duration) for mode in _modes(item)]
     network, choices = _network(lab, item, chosen)
+    network = _with_restores(network, item.faults)
+    restores = [one for one in map(_restore, item.faults) if one not in network]
     lasts = [_DURATION] if whole or network else []
     if item.kind in ("service", "workload") and whole and network:
-        return [Group("Faults", restores + whole, lasts), Group("Network faults", network, choices)]
+        return [Group("Faults", restores + whole, lasts), Group("Network faults", network, lasts + choices)]
     everything = restores + whole + network
     return [Group("Faults", everything, [*lasts, *choices])] if everything else []
+
+
+def _with_restores(buttons: Sequence[FaultButton], faults: Sequence[str]) -> list[FaultButton]:
+    """Return the buttons of network faults, each followed by those that restore its active faults."""
+    listed = []
+    for button in buttons:
+        listed.append(button)
+        # Such a fault is named MODE[-DIRECTION]:TARGET[:PEERS].
+        listed += [
+            _restore(name) for name in faults if name.startswith((f"{button.action}:", f"{button.action}-"))
+        ]
+    return listed
+
+
+def _runs(item: Item) -> bool:
+    """Whether an item runs. A fault that halts its target is named after that target."""
+    is_only_impaired = item.health is ItemHealth.FAULTED and item.id not in item.faults
+    return not item.has_ended and (item.health in _RUNS or is_only_impaired)
 
 
 def _modes(item: Item) -> tuple[str, ...]:
@@ -93,7 +112,7 @@ def _modes(item: Item) -> tuple[str, ...]:
     """
     is_scalable = item.kind == "workload" and item.caption in _SCALABLE
     is_own_cluster = item.kind == "cluster" and item.on_lab_network
-    if item.health not in _RUNS or not (item.kind == "service" or is_scalable or is_own_cluster):
+    if not _runs(item) or not (item.kind == "service" or is_scalable or is_own_cluster):
         return ()
     modes = []
     for kind in fault_kinds():
@@ -107,12 +126,12 @@ def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list
         (target, peer), choices = item.ends, []
         first, second = (end.partition("/")[2] for end in item.ends)
         ways = f"{first} → {second}", f"{second} → {first}"
-    elif item.kind == "workload" and item.caption in _SCALABLE and item.health in _RUNS:
+    elif item.kind == "workload" and item.caption in _SCALABLE and _runs(item):
         if lab.runtime == "embedded":
             return [], []
         peers = Choice("peer", "With", (("", "all others"), *_peers_in_cluster(lab, item)))
         target, peer, choices, ways = item.id, peers.of(chosen), [peers], ("outgoing", "incoming")
-    elif item.on_lab_network and item.health in _RUNS:
+    elif item.on_lab_network and _runs(item):
         peers = Choice("peer", "With", (("", "all others"), *_peers(lab, item)))
         target, peer, choices, ways = item.id, peers.of(chosen), [peers], ("outgoing", "incoming")
         if len(peers.values) == 1:

@@ -91,7 +91,9 @@ class _Page:
 
     def _snapshot(self) -> Snapshot:
         found = self._monitor.snapshot()
-        return replace(found, notices=tuple(replace(n, text=self._hint(n.text)) for n in found.notices))
+        notices = tuple(replace(notice, text=self._hint(notice.text)) for notice in found.notices)
+        items = tuple(replace(item, reason=self._hint(item.reason)) for item in found.items)
+        return replace(found, notices=notices, items=items)
 
     def _log(self, query: Mapping[str, str]) -> object:
         search = query.get("search", "")[:_MAX_SEARCH]

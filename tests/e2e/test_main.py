@@ -16,7 +16,18 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from e2e.lab.grid_lab import GridLab
-from e2e.main import DEFAULT_SCENARIOS, FAILED, NO_LAB, SCENARIOS, USAGE, _Job, _run_scenarios, main, write
+from e2e.main import (
+    DEFAULT_SCENARIOS,
+    FAILED,
+    NO_LAB,
+    SCENARIOS,
+    USAGE,
+    _Job,
+    _lab_file,
+    _run_scenarios,
+    main,
+    write,
+)
 from e2e.report.json_junit import RunReport
 from e2e.report.terminal import print_summary
 from tests.e2e.kit.records import BEGUN, record
@@ -164,3 +175,12 @@ def test_concurrent_runs_on_one_lab_are_refused(tmp_path: Path) -> None:
     lab.close()
     assert done.exit_code == NO_LAB
     assert "another grid-e2e is using" in " ".join(done.output.split())
+
+
+def test_the_lab_is_the_named_one_or_this_folders_or_the_checkouts(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    in_checkout = Path("environments/forge.yaml")
+    assert _lab_file(None, in_checkout) == tmp_path / in_checkout
+    (tmp_path / "forge.yaml").touch()
+    assert _lab_file(None, in_checkout) == tmp_path / "forge.yaml"
+    assert _lab_file(Path("other.yaml"), in_checkout) == tmp_path / "other.yaml"

@@ -70,5 +70,6 @@ def unpack(folder: Path, version: str = "0.1.0") -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
     if version == OLDEST and not hasattr(os, "pidfd_open"):
-        (folder / "sitecustomize.py").write_text(_PIDFD_CALLS)
+        with (folder / "forge/__init__.py").open("a") as package:
+            package.write(_PIDFD_CALLS)
     return folder

@@ -45,7 +45,9 @@ def render_page(
     events.sort(key=lambda event: event.at)
     markers = [event for event in events if event.lane not in (FAULT, RESTORE)]
     parts = [
-        f'<!doctype html><html lang="en"><meta charset="utf-8"><title>{escape(title)}</title>',
+        '<!doctype html><html lang="en"><meta charset="utf-8">',
+        '<meta name="viewport" content="width=device-width, initial-scale=1">',
+        f"<title>{escape(title)}</title>",
         f"<style>{PAGE_STYLE}{PLOT_STYLE}</style><h1>{escape(title)}</h1>",
         timeline.opening,
     ]

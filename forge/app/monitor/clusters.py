@@ -17,15 +17,16 @@ from forge.app.logs.pod_logs import stored_lines
 from forge.app.masker import Masker
 from forge.app.monitor.operands import other_verdicts
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
-from forge.app.readiness.single_look import Look, faults_ended_at
+from forge.app.readiness.single_look import Look, faults_ended_at, last_restore_at
 from forge.app.secrets import add_cluster_secrets, add_pod_values
 from forge.app.workloads import unless_refused
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.network.balanced_services import balanced_services
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness.states import Verdict
-from forge.plan.resources import Driver
+from forge.plan.resources import Driver, ForwardResource
 from forge.plan.values import Desired, Key
 from forge.spec.redaction.origins import KnownValues
 from forge.stack.pods.pod_containers import containers_of, is_selected, workload_of
@@ -54,7 +55,7 @@ _PODS_WITH_EVENTS = 3
 _STARTING_S = 60.0
 """The seconds for which a workload that is not ready is shown as starting rather than failing.
 
-They count from the creation of its newest pod.
+They count from the creation of its newest pod, or from the last restore of a fault.
 """
 _SECRETS_EVERY_S = 60.0
 _PREVIOUS = " (previous run)"
@@ -104,13 +105,18 @@ class ClusterReader:
         with self._masker.learning() as known:
             for one in objects:
                 add_pod_values(known, one["spec"].get("template", one))
+        restored_at = last_restore_at(state)
         others = other_verdicts(self._adapters, state, self._name, desired, look)
         found: tuple[Workload, ...] = ()
         for one in objects:
             ref = ObjectRef.of(one)
             its_pods = pods.get(ref.identity[1:], ())
             verdict = others.pop(ref, None) or look.judge(program_of(one, its_pods))
-            found += (_workload(one, its_pods, verdict, look.at),)
+            found += (_workload(one, its_pods, verdict, look.at, restored_at),)
+        for service in balanced_services(self._name, _list(kube, "services", spaces)):
+            if service.addresses:
+                ref = ObjectRef("v1", "Service", service.namespace, service.name)
+                found += (Workload(ref, ItemHealth.HEALTHY, ", ".join(service.endpoints)),)
         is_new = state.last_operation is not None and look.at - state.last_operation.at < _STARTING_S
         for ref, verdict in others.items():
             if verdict.reason:
@@ -148,7 +154,8 @@ class ClusterReader:
         events = [event for space in spaces for event in kube.select("events", space, fields="type=Warning")]
         return Details(addresses, facts, self._events(kube, events))
 
-    def workload_details(self, ref: ObjectRef) -> Details:
+    def workload_details(self, ref: ObjectRef, forwards: Iterable[ForwardResource]) -> Details:
+        """Return a workload's facts and events, and its addresses, with those of the *forwards* to it."""
         kube = self._adapters.kube(self._name)
         workload, pods = self._with_pods(kube, ref)
         template = workload["spec"].get("template", workload) if workload else {}
@@ -173,6 +180,12 @@ class ClusterReader:
             )
         ]
         addresses = tuple(pair for service in services for pair in _service_addresses(service, inner=True))
+        names = {service["metadata"]["name"] for service in services}
+        for forward in forwards:
+            target = forward.target
+            is_here = (target.cluster, target.namespace or kube.namespace) == (self._name, ref.namespace)
+            if is_here and target.service in names:
+                addresses += ((f"{forward.name} (forward)", forward.endpoint),)
         return Details(addresses, facts, self._events(kube, events))
 
     def log(self, ref: ObjectRef, source: str, tail: int = LOG_LINES) -> LogTail:
@@ -182,9 +195,10 @@ class ClusterReader:
         the newest pod that has a log.
         """
         kube = self._adapters.kube(self._name)
-        sources = dict(_containers(self._with_pods(kube, ref)[1]))
+        pods = self._with_pods(kube, ref)[1]
+        sources = dict(_containers(pods))
         if not sources:
-            return LogTail(problem="It has no container that has run.")
+            return LogTail(problem="No container of its pods has run yet." if pods else "It has no pod now.")
         source = source if source in sources else next(iter(sources))
         pod, container = sources[source]
         lines = kube.pod_log(
@@ -270,7 +284,9 @@ def _by_owner(pods: Iterable[Object]) -> dict[tuple[str, ...], list[Object]]:
     return groups
 
 
-def _workload(one: Object, pods: Sequence[Object], verdict: Verdict, now: float) -> Workload:
+def _workload(
+    one: Object, pods: Sequence[Object], verdict: Verdict, now: float, restored_at: float
+) -> Workload:
     ref, status = ObjectRef.of(one), one.get("status") or {}
     state, reason = readiness(one) if one["metadata"].get("deletionTimestamp") else readiness_of(verdict)
     wanted = status.get("desiredNumberScheduled", one["spec"].get("replicas", 1))
@@ -285,7 +301,7 @@ def _workload(one: Object, pods: Sequence[Object], verdict: Verdict, now: float)
         return Workload(ref, ItemHealth.UNKNOWN, summary, reason)
     if state.is_ok or summary == "succeeded":
         return Workload(ref, ItemHealth.HEALTHY if wanted else ItemHealth.STOPPED, summary, reason)
-    is_new = ref.kind == "Job" or now - max(map(_created, (one, *pods))) < _STARTING_S
+    is_new = ref.kind == "Job" or now - max(restored_at, *map(_created, (one, *pods))) < _STARTING_S
     health = ItemHealth.STARTING if is_new and state is Readiness.WAITING else ItemHealth.FAILING
     return Workload(ref, health, summary, reason)
 

@@ -14,7 +14,7 @@ from forge.app.status import status
 from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
-from forge.plan.reports.status import Health, LabStatus
+from forge.plan.reports.status import LabStatus
 from forge.plan.values import Desired, Key, Phase
 from forge.stack.objects.drift import observe_objects
 from forge.state.model import State
@@ -43,10 +43,6 @@ def read_drift(lab: LocatedLab, state: State) -> Drift:
         report = status(lab, lambda _: None, RunOptions(open_adapters=lambda *_: adapters))
         edited = tuple(_edited(report, adapters))
     found = {row.key: row.drift for row in report.rows if row.drift}
-    for row in report.rows:
-        # A port forward has no item of its own on the page, so its failure is shown among the drift messages.
-        if row.key.kind == "forward" and row.health is Health.UNHEALTHY:
-            found[row.key] = (*row.drift, f"unhealthy: {row.health_detail}")
     desired = {row.key: row.desired for row in report.rows if row.desired}
     return Drift(desired, found, edited)
 

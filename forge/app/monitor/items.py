@@ -24,6 +24,7 @@ from forge.state.model import State
 
 Verdict = tuple[ItemHealth, str, str]
 """An item's health, with a short summary and the reason for it."""
+_MAY_RUN = (ItemHealth.HEALTHY, ItemHealth.STARTING, ItemHealth.UNKNOWN)
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +35,7 @@ class LabObservations:
         spec: The contents of forge.yaml, or None if the file is invalid.
         state: The lab's recorded state, which is empty if the lab is down.
         drift: How the lab differs from forge.yaml, or None if that has not been read since the last change.
+        forwards: Why each forward does not work, or "" if it does.
     """
 
     spec: EnvironmentSpec | None
@@ -42,6 +44,7 @@ class LabObservations:
     services: Result[dict[Key, LiveService]]
     clusters: Mapping[str, Result[tuple[Workload, ...]]]
     drift: Drift | None
+    forwards: Result[dict[Key, str]]
 
     def names(self, kind: str) -> list[str]:
         """Return the names of the lab's clusters or services, depending on *kind*.
@@ -60,10 +63,9 @@ class LabObservations:
 
 
 def items(found: LabObservations) -> Iterator[Item]:
-    """Yield each cluster, workload and service with its health and its active faults.
+    """Yield each cluster, workload, load balancer, forward and service with its health and active faults.
 
-    If a fault has stopped, killed, paused or isolated an item, or one of its pods, the item's health is
-    `faulted`. Other faults, such as a delay, are only listed.
+    A fault's target is `faulted`. But if the fault leaves it running, as a delay does, a failure still shows.
     """
     by_name = {fault.name: fault for fault in found.state.faults}
     by_target: dict[str, list[str]] = {}
@@ -83,8 +85,11 @@ def items(found: LabObservations) -> Iterator[Item]:
                 faults=names,
                 isolated=fault.mode is FaultMode.PARTITION,
             )
+        elif names and item.health in _MAY_RUN and not item.has_ended:
+            outcomes = dict.fromkeys(by_name[name].mode.outcome for name in names)
+            yield replace(item, health=ItemHealth.FAULTED, summary=", ".join(outcomes), faults=names)
         else:
-            yield replace(item, faults=names) if names else item
+            yield replace(item, faults=names)
 
 
 def _unlisted_targets(found: LabObservations, listed: Collection[str]) -> Iterator[Item]:
@@ -112,6 +117,8 @@ def host_addresses(spec: EnvironmentSpec | None, state: State, item: Item) -> It
         for service in (one for one in (spec.services if spec else ()) if one.name == item.name):
             yield from ((f"Port {p.target}", p.endpoint) for p in port_bindings(service, ports) if p.host)
         yield "Lab network", state.allocation.addresses.get(item.name, "")
+    elif item.kind == "forward":
+        yield "Address", item.caption
     elif item.kind == "cluster" and spec:
         for cluster in (one for one in spec.clusters if one.name == item.name):
             yield from (
@@ -140,16 +147,45 @@ def _clusters(found: LabObservations) -> Iterator[Item]:
         )
         yield replace(cluster, attached=not is_existing)
         yield from _workloads(found, cluster, result.value)
+        yield from _forwards(found, cluster)
 
 
-def _cluster(found: LabObservations, name: str, result: Result[tuple[Workload, ...]]) -> Verdict:
-    record = found.state.resources.get(Key("cluster", name))
-    if found.is_changing(f"cluster/{name}"):
+def _forwards(found: LabObservations, cluster: Item) -> Iterator[Item]:
+    for forward in found.spec.forwards if found.spec else ():
+        if forward.cluster != cluster.name:
+            continue
+        key = Key("forward", forward.name)
+        binding = forward_binding(forward, found.state.allocation.ports)
+        address = binding.endpoint if binding.host else ""
+        drift = found.drift.found.get(key, ()) if found.drift and key in found.state.resources else ()
+        verdict = _forward(found, key, address)
+        yield Item(str(key), "forward", forward.name, *verdict, drift, parent=cluster.id, caption=address)
+
+
+def _forward(found: LabObservations, key: Key, address: str) -> Verdict:
+    if recorded := _recorded_verdict(found, key):
+        return recorded
+    problem = (found.forwards.value or {}).get(key)
+    if problem is None or (problem and found.run):
+        return ItemHealth.UNKNOWN, address, found.forwards.error
+    return ItemHealth.FAILING if problem else ItemHealth.HEALTHY, address, problem
+
+
+def _recorded_verdict(found: LabObservations, key: Key) -> Verdict | None:
+    """Return the verdict on a resource that is changing, not created or stopped, and otherwise None."""
+    record = found.state.resources.get(key)
+    if found.is_changing(str(key)):
         return ItemHealth.STARTING, _activity(record), ""
     if record is None:
         return ItemHealth.ABSENT, "not created", ""
     if record.stopped:
         return ItemHealth.STOPPED, "stopped", ""
+    return None
+
+
+def _cluster(found: LabObservations, name: str, result: Result[tuple[Workload, ...]]) -> Verdict:
+    if recorded := _recorded_verdict(found, Key("cluster", name)):
+        return recorded
     if result.error:
         return ItemHealth.FAILING, "unreachable", result.error
     if found.run and any(action.key.partition("/")[2].startswith(f"{name}/") for action in found.run.active):
@@ -190,7 +226,7 @@ def _workloads(found: LabObservations, cluster: Item, live: tuple[Workload, ...]
     for item_id, one in sorted(workloads.items()):
         yield Item(
             item_id,
-            "workload",
+            "loadBalancer" if one.ref.kind == "Service" else "workload",
             one.ref.name,
             one.health,
             one.summary,
@@ -214,17 +250,16 @@ def _services(found: LabObservations) -> Iterator[Item]:
         live = (found.services.value or {}).get(key)
         if live is not None and live.endpoints:
             address = live.endpoints[0]
-        yield replace(item, caption=address, attached=on_lab_network)
+        is_read = found.services.value is not None and key in found.state.resources
+        has_ended = is_read and (live is None or live.live.phase not in (Phase.RUNNING, Phase.STARTING))
+        if has_ended and item.health is ItemHealth.FAILING:
+            item = replace(item, reason=f"{item.reason}; `praxis-forge service start {name}` starts it")
+        yield replace(item, caption=address, attached=on_lab_network, has_ended=has_ended)
 
 
 def _service(found: LabObservations, key: Key) -> Verdict:
-    record = found.state.resources.get(key)
-    if found.is_changing(str(key)):
-        return ItemHealth.STARTING, _activity(record), ""
-    if record is None:
-        return ItemHealth.ABSENT, "not created", ""
-    if record.stopped:
-        return ItemHealth.STOPPED, "stopped", ""
+    if recorded := _recorded_verdict(found, key):
+        return recorded
     if found.services.value is None:
         return ItemHealth.UNKNOWN, "unknown" if found.services.error else "reading", found.services.error
     service = found.services.value.get(key)

@@ -1,7 +1,8 @@
 """`Monitor`, which polls a lab's health for the web page and `lab.monitor()`, on this schedule:
 
     files                    on each call; parsed only if they changed
-    services, each cluster   every few seconds, and when the state changes
+    services, forwards,
+    each cluster             every few seconds, and when the state changes
     drift                    every 20 s or more, and when the state changes, but never during a command
 
 A read starts only when a method of the monitor is called.
@@ -24,6 +25,7 @@ from forge.app.monitor import timeline
 from forge.app.monitor.clusters import LOG_LINES, ClusterReader, Workload
 from forge.app.monitor.drift import Drift, dependencies, read_drift
 from forge.app.monitor.files import WatchedFiles
+from forge.app.monitor.forwards import forward_problems
 from forge.app.monitor.items import LabObservations, host_addresses, items, workload_id
 from forge.app.monitor.link_items import link_items
 from forge.app.monitor.merged_log import merged_lines
@@ -35,6 +37,7 @@ from forge.app.secrets import add_service_values
 from forge.app.systems import system_of
 from forge.errors import ForgeError
 from forge.plan.objects import ObjectRef
+from forge.plan.resources import ForwardResource
 from forge.plan.values import Desired, Key, RecordPhase
 from forge.render.problems import error_text
 from forge.state.lock import current_holder
@@ -66,13 +69,14 @@ class _Session:
         self.host = open_host(state.runtime, lab.state_dir)
         self.service_reader = ServiceReader(self.host, masker)
         self.services: PolledValue[dict[Key, LiveService]] = PolledValue(_HEALTH_AT_LEAST_EVERY_S)
+        self.forwards: PolledValue[dict[Key, str]] = PolledValue(_HEALTH_AT_LEAST_EVERY_S)
         self.clusters: dict[str, tuple[ClusterReader, PolledValue[tuple[Workload, ...]]]] = {}
         self.drift: PolledValue[Drift] = PolledValue(_DRIFT_AT_LEAST_EVERY_S)
         self.desired: Mapping[Key, Desired] = {}
         self.needs: tuple[tuple[str, str], ...] = ()
 
     def readings(self) -> list[PolledValue[Any]]:
-        return [self.services, *(reading for _, reading in self.clusters.values())]
+        return [self.services, self.forwards, *(reading for _, reading in self.clusters.values())]
 
 
 class Monitor:
@@ -114,7 +118,7 @@ class Monitor:
         known = Details(tuple(host_addresses(self._files.spec, state, item)))
         if session is None or self._files.config_error:
             return known
-        if item.kind in ("service", "link"):
+        if item.kind in ("service", "forward", "link"):
             live = (session.services.result.value or {}).get(Key(item.kind, item.name))
             events = timeline.events(self._files.activity, self._changes.entries, item.id, self.mask)
             if isinstance(live, LiveService) and live.endpoints:
@@ -124,7 +128,9 @@ class Monitor:
         if reader is None:
             return known
         try:
-            found = reader.workload_details(ref) if ref else reader.details(state)
+            wanted = (one.resource for one in session.desired.values())
+            forwards = [one for one in wanted if isinstance(one, ForwardResource)]
+            found = reader.workload_details(ref, forwards) if ref else reader.details(state)
         except (ForgeError, OSError) as error:
             return replace(known, problem=self.mask(describe(error)))
         return replace(found, addresses=(*known.addresses, *found.addresses))
@@ -244,6 +250,7 @@ class Monitor:
             _result(session.services) if session else Result(),
             {name: _result(reading) for name, (_, reading) in session.clusters.items()} if session else {},
             None if files.config_error else drift.value,
+            _result(session.forwards) if session else Result(),
         )
         found = tuple(map(self._masked, (*items(findings), *link_items(findings))))
         if session and not holder and all(one.result.stamp == stamp for one in session.readings()):
@@ -267,6 +274,7 @@ class Monitor:
             findings.run,
             tuple(replace(entry, detail=self._free_text(entry.detail)) for entry in latest),
             tuple(self._notices(phase if holder is None else _BUSY, findings, drift.error)),
+            tuple(fault.name for fault in state.faults),
         )
 
     def _refresh(self, state: State, stamp: object, wait_s: float) -> _Session | None:
@@ -287,6 +295,8 @@ class Monitor:
         # Services are not probed while a command runs, because the command makes its own health checks.
         probed = {} if stamp == _BUSY else session.desired
         session.services.refresh(partial(self._read_services, session, state, probed), stamp, _HEALTH_EVERY_S)
+        read_forwards = partial(forward_problems, session.adapters, state, probed)
+        session.forwards.refresh(read_forwards, stamp, _HEALTH_EVERY_S)
         records = (r for key, r in state.resources.items() if key.kind == "cluster" and not r.stopped)
         names = [r.key.name for r in records if r.phase is RecordPhase.CREATED or stamp != _BUSY]
         session.clusters = {

@@ -79,7 +79,7 @@ def faults(log: Sequence[Activity], active: Sequence[Fault]) -> Iterator[Timelin
             )
     for fault in active:
         unlogged = TimelineEntry(fault.at, None, ItemHealth.FAULTED, describe(fault), item=fault.name)
-        yield began.pop(fault.name, unlogged)
+        yield replace(began.pop(fault.name, unlogged), ends_at=fault.until)
     yield from (replace(entry, until=entry.at) for entry in began.values())
 
 

@@ -23,18 +23,19 @@ class ItemHealth(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One `cluster`, `service`, `workload` or `link` of a lab, with its health.
+    """One `cluster`, `service`, `workload`, `loadBalancer`, `forward` or `link` of a lab, with its health.
 
     Attributes:
         id: The item's identifier, written like a fault's target, such as `service/db`.
         summary: The item's state in a word or two, which `reason` may explain.
-        parent: The id of a workload's cluster.
+        parent: The id of the cluster of a workload, a load balancer or a forward.
         caption: A workload's kind, or a service's address.
         system: True for a workload that is part of Kubernetes itself.
         faults: The names of the item's active faults.
         ends: The ids of the two items that a link joins.
         attached: The name of `on_lab_network` in the constructor and in JSON.
         isolated: True for a cluster that a partition has cut off from the whole lab network.
+        has_ended: True for a service that has exited or is missing.
     """
 
     id: str
@@ -52,6 +53,7 @@ class Item:
     one_way: bool = False
     attached: bool = False
     isolated: bool = False
+    has_ended: bool = False
 
     @property
     def on_lab_network(self) -> bool:
@@ -85,6 +87,7 @@ class TimelineEntry:
     """One period in a lab's timeline: a command's run, an injected fault, or an item's failure.
 
     `until` is None while the period lasts. `item` is the failing item's ID, or the fault's name.
+    `ends_at` is the time at which an active fault with a duration will end.
     """
 
     at: float
@@ -93,6 +96,7 @@ class TimelineEntry:
     text: str
     detail: str = ""
     item: str = ""
+    ends_at: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +118,7 @@ class Snapshot:
         needs: Pairs of item ids, of which the first depends on the second.
         drift: The drift messages of all resources, worded as in `status`.
         timeline: Runs, faults and failures: ongoing ones first, and then the newest.
+        faults: The names of the active faults.
     """
 
     name: str
@@ -126,6 +131,7 @@ class Snapshot:
     run: Run | None = None
     timeline: tuple[TimelineEntry, ...] = ()
     notices: tuple[Notice, ...] = ()
+    faults: tuple[str, ...] = ()
 
     def item(self, item_id: str) -> Item | None:
         """Return the item with this id, if there is one."""

@@ -41,7 +41,10 @@ def faults_ended_at(state: State) -> float:
 
     The result is infinity while a fault is active, and 0 if there has been none.
     """
-    if state.faults:
-        return math.inf
+    return math.inf if state.faults else last_restore_at(state)
+
+
+def last_restore_at(state: State) -> float:
+    """Return the Unix time at which a fault of the lab was last restored, or 0."""
     entries = ActivityLog(Path(state.home)).read() if state.home else ()
     return max((entry.at for entry in entries if entry.type == "restore"), default=0.0)

@@ -9,10 +9,11 @@ export function takeToken() {
 }
 
 // Resolve to the response's text. Rejects with an Error whose `status` is set if the server answered.
-export async function request(path, query = {}, body = undefined) {
+export async function request(path, query = {}, body = undefined, limitMs = 0) {
   const response = await fetch(`api/${path}?${new URLSearchParams(query)}`, {
     method: body ? "POST" : "GET",
     body: body && JSON.stringify(body),
+    signal: limitMs ? AbortSignal.timeout(limitMs) : null,
     headers: { Authorization: `Bearer ${sessionStorage.getItem("token")}` },
   });
   const text = await response.text();
@@ -25,14 +26,16 @@ export class Poller {
   #path;
   #intervalMs;
   #report;
+  #limitMs;
   #query = null;
   #round = 0;
   #timer;
   #last;
 
   // report: called with the parsed answer, or with null and the error.
-  constructor(path, intervalMs, report) {
-    [this.#path, this.#intervalMs, this.#report] = [path, intervalMs, report];
+  // limitMs: the time after which a request without an answer fails.
+  constructor(path, intervalMs, report, limitMs = 0) {
+    [this.#path, this.#intervalMs, this.#report, this.#limitMs] = [path, intervalMs, report, limitMs];
     document.addEventListener("visibilitychange", () => this.refresh());
   }
 
@@ -46,7 +49,7 @@ export class Poller {
     const round = ++this.#round;
     clearTimeout(this.#timer);
     if (!this.#query || document.hidden) return;
-    const answer = await request(this.#path, this.#query).catch((error) => error);
+    const answer = await request(this.#path, this.#query, undefined, this.#limitMs).catch((error) => error);
     if (round !== this.#round) return;
     this.#timer = setTimeout(() => this.refresh(), this.#intervalMs);
     if (answer === this.#last) return;

@@ -12,6 +12,7 @@ export function drawInspector(view) {
   const isReading = !isFollowing || (log && !getSelection().isCollapsed && log.contains(getSelection().anchorNode));
   const held = isReading && log.dataset.key === logKey(view) ? log.textContent : null;
   render(byId("inspector"), item ? itemPanel(view, item, held) : labPanel(view, held));
+  for (const one of byId("inspector").querySelectorAll("[data-choice]")) one.value = view.choices[one.dataset.choice] ?? one.value;
   if (held === null) byId("log")?.scrollTo({ top: byId("log").scrollHeight });
 }
 
@@ -53,7 +54,7 @@ function itemPanel(view, item, heldLog) {
     faults(view),
     details?.problem && html("p", { class: "note", "data-key": "problem" }, details.problem),
     section("Addresses", details && facts(details.addresses, "code")),
-    item.kind !== "link" && item.kind !== "cluster" && logs(view, heldLog),
+    (item.kind === "service" || item.kind === "workload") && logs(view, heldLog),
     faults(view, 1),
     section("Events", details?.events.length > 0 && html("ol", { class: "events" }, details.events.map(event))),
     section("About", details && facts(details.facts)),
@@ -62,7 +63,7 @@ function itemPanel(view, item, heldLog) {
 }
 
 // A service's network faults come after its log.
-function faults({ offers, choices, busy, failure }, group = 0) {
+function faults({ offers, choices, busy, failure, copied }, group = 0) {
   const shown = offers?.[group];
   const failed = failure?.group === group;
   const choice = ({ name, label, values }) =>
@@ -92,6 +93,7 @@ function faults({ offers, choices, busy, failure }, group = 0) {
         busy === action ? "Working…" : label,
       ),
       html("code", {}, command),
+      copied?.command === command && html("small", {}, copied.text),
       html("button", { class: "quiet", "data-copy": command, "aria-label": `Copy the command: ${label}`, title: "Copy" }, icon("copy")),
     );
   return section(

@@ -4,10 +4,12 @@ import { Poller, request, takeToken } from "./client.js";
 import { byId, html, icon, keepingFocus, moveFocus, render } from "./dom.js";
 import { drawInspector } from "./inspector.js";
 import { drawMap } from "./map.js";
+import { count } from "./text.js";
 import { drawRun, drawTimeline } from "./timeline.js";
 import { drawWires } from "./wires.js";
 
-const HEALTHS = ["healthy", "starting", "faulted", "failing", "stopped", "unknown", "absent"];
+const HEALTHS = ["healthy", "starting", "failing", "stopped", "unknown", "absent"];
+const ANSWER_WITHIN_MS = 7000;
 
 const view = {
   lab: null,
@@ -22,26 +24,29 @@ const view = {
   answered: "", // the search that `log` is the answer to
   offers: null,
   choices: {},
+  hasNewChoices: false, // `offers` are still those of the earlier choices
   busy: "", // the action that is running
   failure: null,
+  copied: null, // the command that was just copied, and whether that worked
 };
 
 const lab = new Poller("lab", 1000, (answer, error) => {
   view.lab = answer ?? view.lab;
   view.disconnected = error && connectionNotice(error);
+  if (view.selected && answer && !answer.items.some((item) => item.id === view.selected)) select("");
   draw();
   if (answer) offers.refresh();
-});
+}, ANSWER_WITHIN_MS);
 const details = new Poller("details", 4000, (answer) => show({ details: answer }));
 const log = new Poller("log", 1000, (answer, error) =>
-  show({ log: answer ?? { problem: error.message }, answered: view.logQuery.search ?? "" }),
+  show({ log: answer ?? { problem: error.status ? error.message : "The server does not answer." }, answered: view.logQuery.search ?? "" }),
 );
-const offers = new Poller("offers", 60000, (answer) => show({ offers: answer }));
+const offers = new Poller("offers", 60000, (answer) => show({ offers: answer, hasNewChoices: false }));
 
 function connectionNotice({ status, message }) {
   if (status === 401) return { title: "This page needs its token", text: "Open the whole address that `praxis-forge ui` printed." };
   if (status) return { title: "The lab cannot be read", text: message };
-  return { title: "`praxis-forge ui` does not answer", text: "This is the last state that it sent. Start it again, and open the new address." };
+  return { title: "`praxis-forge ui` does not answer", text: "This is the last state that it sent. If it has ended, start it again and open the new address." };
 }
 
 function draw() {
@@ -74,18 +79,21 @@ function notice({ health = "failing", title, text, excerpt }) {
   );
 }
 
-function drawHeader({ name, items }) {
+function drawHeader({ name, items, faults }) {
   const shown = items.filter((item) => !item.system || view.showSystem || item.health === "failing");
-  const total = (health, number) =>
-    number > 0 && html("span", { class: `pill is-${health}`, "data-key": health }, icon(health), `${number} ${health === "drift" ? "drifted" : health}`);
+  const parts = shown.filter((item) => item.kind !== "link");
+  const drifted = shown.filter((item) => item.drift.length).length;
+  const total = (health, number, text = `${number} ${health}`) =>
+    number > 0 && html("span", { class: `pill is-${health}`, "data-key": health }, icon(health), text);
   document.title = `${name} · Forge`;
   byId("name").textContent = name;
   byId("merge").hidden = !items.some((item) => item.kind === "service" || item.kind === "workload");
   byId("system-choice").hidden = !items.some((item) => item.system);
   render(
     byId("totals"),
-    HEALTHS.map((health) => total(health, shown.filter((item) => item.health === health).length)),
-    total("drift", shown.filter((item) => item.drift.length).length),
+    HEALTHS.map((health) => total(health, parts.filter((item) => item.health === health).length)),
+    total("faulted", faults.length, count(faults.length, "fault")),
+    total("drift", drifted, `${drifted} drifted`),
   );
 }
 
@@ -112,10 +120,12 @@ async function act(action) {
   if (view.busy) return;
   const isWanted = (offer) => offer.action === action;
   const group = view.offers.findIndex((one) => one.offers.some(isWanted));
-  const { command } = view.offers[group].offers.find(isWanted);
+  const [id, choices] = [view.selected, { ...view.choices }];
   show({ busy: action, failure: null });
   try {
-    await request("fault", {}, { id: view.selected, choices: view.choices, command });
+    const current = view.hasNewChoices ? JSON.parse(await request("offers", { id, ...choices })) : view.offers;
+    const { command = "" } = current.flatMap((one) => one.offers).find(isWanted) ?? {};
+    await request("fault", {}, { id, choices, command });
     announce(`Done: ${command}`);
   } catch (error) {
     view.failure = { group, text: error.message };
@@ -126,6 +136,12 @@ async function act(action) {
 
 function announce(text) {
   byId("announcer").textContent = text;
+}
+
+function confirmCopy(command, text) {
+  announce(text);
+  show({ copied: { command, text } });
+  setTimeout(() => view.copied?.command === command && show({ copied: null }), 2000);
 }
 
 function goBack() {
@@ -148,7 +164,7 @@ document.addEventListener("click", ({ target }) => {
   const { select: id, action, copy } = target.closest("[data-select], [data-action], [data-copy]")?.dataset ?? {};
   if (id !== undefined) select(id);
   if (action) act(action);
-  if (copy) navigator.clipboard.writeText(copy).then(() => announce("Copied"), () => announce("Not copied"));
+  if (copy) navigator.clipboard.writeText(copy).then(() => confirmCopy(copy, "Copied"), () => confirmCopy(copy, "Not copied"));
 });
 
 document.addEventListener("input", ({ target }) => {
@@ -156,6 +172,7 @@ document.addEventListener("input", ({ target }) => {
   if (target.id === "search") followLog({ search: target.value });
   if (target.dataset.choice) {
     view.choices[target.dataset.choice] = target.value;
+    view.hasNewChoices = true;
     offers.follow({ id: view.selected, ...view.choices });
   }
   if (target.closest("header")) {
@@ -204,7 +221,7 @@ let ticks = 0;
 setInterval(() => {
   if (!view.lab || view.disconnected || document.hidden) return;
   drawRun(view.lab);
-  if (++ticks % 5 === 0) keepingFocus(() => drawTimeline(view.lab));
+  if (++ticks % 5 === 0 || view.lab.timeline.some((entry) => entry.ends_at)) keepingFocus(() => drawTimeline(view.lab));
 }, 1000);
 
 takeToken();

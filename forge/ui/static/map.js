@@ -13,8 +13,8 @@ const NEEDS_ATTENTION = new Set(["failing", "faulted"]);
 export function drawMap(view) {
   const { lab } = view;
   const ofKind = (kind) => lab.items.filter((item) => item.kind === kind);
-  const workloads = ofKind("workload").filter(
-    (item) => !item.system || view.showSystem || NEEDS_ATTENTION.has(item.health),
+  const workloads = lab.items.filter(
+    (item) => item.parent && (!item.system || view.showSystem || NEEDS_ATTENTION.has(item.health)),
   );
   const clusters = ofKind("cluster").map((cluster) => {
     const own = workloads.filter((item) => item.parent === cluster.id);
@@ -54,7 +54,7 @@ function card(view, item, workloads, dense = false) {
         { class: "state" },
         icon(item.health),
         html("span", {}, item.summary),
-        workloads.length > 0 && html("small", { title: "Healthy workloads" }, `${healthy}/${workloads.length}`),
+        workloads.length > 0 && html("small", { title: "Healthy workloads and addresses" }, `${healthy}/${workloads.length}`),
       ),
       item.kind === "service" && item.caption && html("code", {}, item.caption),
     ),
@@ -81,7 +81,7 @@ function tile(view, item, named, isTabStop = false) {
       ...selectable(view, item),
     },
     icon(item.drift.length && !named ? "drift" : item.health),
-    named && [html("span", {}, item.name), item.drift.length > 0 && icon("drift"), html("small", {}, item.summary)],
+    named && [html("span", {}, item.kind === "forward" ? item.id : item.name), item.drift.length > 0 && icon("drift"), html("small", {}, item.summary)],
   );
 }
 

@@ -28,6 +28,12 @@ export function drawRun({ run }) {
   );
 }
 
+function length({ at, until, ends_at: endsAt }, time) {
+  if (until) return until === at ? "" : duration(until - at);
+  if (!endsAt) return "ongoing";
+  return endsAt > time ? `${duration(endsAt - time)} left` : "ending";
+}
+
 export function drawTimeline({ timeline, items }) {
   const end = now();
   const reach = end - Math.min(end, ...timeline.slice(0, IN_WINDOW).map((entry) => entry.at));
@@ -42,12 +48,12 @@ export function drawTimeline({ timeline, items }) {
         tabindex: index ? -1 : 0,
         "data-key": `${entry.at} ${entry.item}`,
         "data-select": subjects.get(entry.item) ?? "",
-        title: entry.detail,
+        title: `${entry.text} ${entry.detail}`.trim(),
       },
       html("time", {}, clock(entry.at)),
       icon(entry.health),
       html("span", {}, html("b", {}, entry.text), " ", entry.detail),
-      html("small", {}, entry.until === entry.at ? "" : entry.until ? duration(entry.until - entry.at) : "ongoing"),
+      html("small", {}, length(entry, end)),
       html(
         "span",
         { class: "track" },

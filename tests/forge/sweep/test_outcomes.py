@@ -109,7 +109,7 @@ def test_the_reason_why_no_further_round_ran_is_printed_once():
 
 
 def test_the_page_shows_what_a_command_printed_as_text():
-    page = opening_html(SweepResult([Row(KILL, Outcome.DOWN, ("<script>",), errors="<img>")]), 5)
+    page = opening_html(SweepResult([Row(KILL, Outcome.DOWN, ("<script>",), errors="<img>")]), 5, str)
     assert "Single points of failure (no failover within 5 s): db" in page
     assert "&lt;script&gt;<br>&lt;img&gt;" in page
 
@@ -294,3 +294,9 @@ def test_a_sweep_that_was_survived_ends_with_its_longest_gap():
     rows = [Row(KILL, Outcome.RECOVERED, recovered_after_s=seconds) for seconds in (3.0, 52.0)]
     *_, last_line = findings(SweepResult([*rows, Row(KILL, Outcome.UNAFFECTED)]), 60.0)
     assert last_line.endswith("The longest gap was 52.0 s, with kill:db.")
+
+
+def test_the_pages_commands_get_the_flags_that_select_the_lab():
+    result = SweepResult([Row(KILL, Outcome.BROKEN, ("run praxis-forge status",))])
+    page = opening_html(result, 5, lambda text: text.replace("praxis-forge", "praxis-forge --name '<a>'"))
+    assert "run praxis-forge --name &#x27;&lt;a&gt;&#x27; status" in page

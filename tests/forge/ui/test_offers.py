@@ -20,6 +20,10 @@ LAB = Snapshot(
         Item("east/a/daemonset/d", "workload", "d", OK, "", caption="DaemonSet"),
         Item("service/web", "service", "web", OK, "", attached=True),
         Item("service/db", "service", "db", ItemHealth.FAULTED, "", faults=("service/db",), attached=True),
+        Item("service/job", "service", "job", ItemHealth.FAILING, "", has_ended=True),
+        Item(
+            "service/slow", "service", "slow", ItemHealth.FAULTED, "", faults=("loss-in:slow",), attached=True
+        ),
         Item("link/east:web", "link", "", OK, "", ends=("cluster/east", "service/web")),
     ),
 )
@@ -33,6 +37,12 @@ LAB = Snapshot(
         ("cluster/theirs", {}, ""),
         ("east/a/daemonset/d", {}, ""),
         ("service/db", {}, "restore service/db"),
+        ("service/job", {}, ""),
+        (
+            "service/slow",
+            {},
+            "stop @; kill @; pause @; partition @; delay @ --by 200ms; loss @ --percent 10; restore loss-in:slow; refuse @",
+        ),
         ("east/a/deployment/w", {"duration": "1m"}, "stop @ --for 1m; kill @ --for 1m; pause @ --for 1m"),
         ("cluster/east", {"by": "; down"}, "stop @; partition @; delay @ --by 200ms; loss @ --percent 10"),
         (

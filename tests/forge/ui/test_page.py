@@ -67,6 +67,7 @@ class Scene:
     lab: Lab
     tab: Tab
     url: str
+    server_pid: int
 
 
 @contextmanager
@@ -78,7 +79,7 @@ def showing(folder, tmp_path_factory):
             with forge.running("ui") as server, open_lab(folder) as lab:
                 url = server.stdout.readline().strip()
                 tab.open(url)
-                yield Scene(folder, forge, lab, tab, url)
+                yield Scene(folder, forge, lab, tab, url, server.pid)
                 server.terminate()
                 assert server.wait(60) == 0
                 assert "Traceback" not in server.stderr.read()
@@ -217,6 +218,29 @@ def test_a_link_takes_faults_and_shows_those_of_a_command(scene):
     tab.click(button("restore"))
     tab.sees(item("link/east:web"), "healthy, 40 ms")
     tab.misses("#map .is-faulted")
+
+
+def test_a_timed_network_fault_marks_its_target_and_has_its_restore_beside_it(scene):
+    tab = scene.tab
+    tab.click(item("service/web"))
+    tab.choose('[data-key="Network faults"] [data-choice="duration"]', "5m")
+    tab.click(button("partition"))
+    tab.sees(item("service/web"), "faulted, partitioned")
+    tab.sees("#totals", "1 fault")
+    tab.sees("#timeline .is-faulted", "min left")
+    tab.misses("[aria-disabled]")
+    tab.click('[data-key="offer partition"] + .offer .restore')
+    tab.misses("#totals .is-faulted")
+    tab.misses("[aria-disabled]")
+
+
+def test_a_server_that_stops_answering_greys_the_page(scene):
+    os.kill(scene.server_pid, signal.SIGSTOP)
+    try:
+        scene.tab.sees("body.stale #notices", "does not answer")
+    finally:
+        os.kill(scene.server_pid, signal.SIGCONT)
+    scene.tab.misses("body.stale")
 
 
 def test_drift_marks_only_the_edited_workload(scene):

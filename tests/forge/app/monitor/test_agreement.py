@@ -1,0 +1,123 @@
+"""The page's model and `status` agree on each kind of resource, under each kind of fault."""
+
+import os
+import signal
+from contextlib import closing
+
+import pytest
+
+from forge.api import open_lab
+from tests.forge.kit.sweeps import embedded_lab
+from tests.kit.eventually import eventually
+from tests.kit.ports import free_port
+
+pytestmark = pytest.mark.slow
+
+SERVE = ["python3", "-m", "http.server", "8000"]
+WEB = "east/default/deployment/web"
+BALANCER = """
+{apiVersion: v1, kind: Service, metadata: {name: public}, spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 8000}]}}
+"""
+
+
+@pytest.fixture(scope="module")
+def scene(tmp_path_factory):
+    steps = [
+        {"type": "deployment", "name": "web", "image": "py:1", "args": SERVE},
+        {"type": "service", "name": "web", "port": 8000},
+        {"type": "manifest", "path": "balancer.yaml"},
+    ]
+    server = {"image": "py:1", "args": SERVE, "network": "environment", "ports": ["127.0.0.1::8000"]}
+    spec = {
+        "wait": True,
+        "network": {"loadBalancer": {"type": "metallb"}},
+        "images": [{"name": "py:1", "process": []}],
+        "clusters": [{"name": "east", "stacks": ["web"]}],
+        "stacks": {"web": {"steps": steps}},
+        "forwards": [{"name": "web", "cluster": "east", "localPort": free_port()}],
+        "services": [{"name": "db", **server}, {"name": "app", **server}],
+    }
+    with (
+        embedded_lab(tmp_path_factory.mktemp("lab"), spec, {"balancer.yaml": BALANCER}) as forge,
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        for name, value in forge.env.items():
+            patch.setenv(name, value)
+        forge("up")
+        with open_lab(forge.folder) as lab, closing(lab.monitor()) as monitor:
+            yield forge, lab, monitor
+
+
+def with_health(snapshot, health):
+    return {item.id for item in snapshot.items if item.health == health and item.kind != "link"}
+
+
+def is_all_well(snapshot):
+    return {item.health for item in snapshot.items} == {"healthy"}
+
+
+def test_both_show_the_addresses_of_a_load_balancer_and_a_forward(scene):
+    _, lab, monitor = scene
+    snapshot = eventually(monitor.snapshot, is_all_well, 60)
+    status = lab.status()
+    (balancer,) = status.load_balancers
+    (forward,) = (row for row in status.rows if row.key.kind == "forward")
+    assert snapshot.item("east/default/service/public").summary == balancer.endpoints[0]
+    assert snapshot.item("forward/web").summary == forward.live.address
+    eventually(
+        lambda: monitor.details(WEB).addresses,
+        lambda found: ("web (forward)", forward.live.address) in found,
+        60,
+    )
+
+
+@pytest.mark.parametrize(
+    ("arguments", "target", "failing"),
+    [
+        ("kill db", "service/db", set()),
+        ("refuse db", "service/db", set()),
+        ("partition app --peer host", "service/app", set()),
+        (f"kill {WEB}", WEB, {"forward/web"}),
+        pytest.param("stop db", "service/db", set(), marks=pytest.mark.long),
+        pytest.param("pause db", "service/db", set(), marks=pytest.mark.long),
+        pytest.param("partition db", "service/db", set(), marks=pytest.mark.long),
+        pytest.param("delay east --by 10ms", "cluster/east", set(), marks=pytest.mark.long),
+        pytest.param("loss db --percent 1", "service/db", set(), marks=pytest.mark.long),
+    ],
+)
+def test_both_show_one_fault_on_its_target(scene, arguments, target, failing):
+    forge, lab, monitor = scene
+    forge("fault", *arguments.split())
+    try:
+        status = lab.status()
+        assert {str(row.key) for row in status.rows if row.health == "unhealthy"} == failing
+        expected = ({target}, failing, tuple(fault.name for fault in status.faults))
+        eventually(
+            monitor.snapshot,
+            lambda one: (with_health(one, "faulted"), with_health(one, "failing"), one.faults) == expected,
+            60,
+        )
+    finally:
+        forge("fault", "restore", "--all")
+    eventually(monitor.snapshot, is_all_well, 60)
+
+
+def test_both_show_a_dead_forward(scene):
+    forge, lab, monitor = scene
+    (forward,) = (row for row in lab.status().rows if row.key.kind == "forward")
+    os.kill(forward.live.pid, signal.SIGKILL)
+    snapshot = eventually(monitor.snapshot, lambda one: with_health(one, "failing") == {"forward/web"}, 60)
+    assert [row.drift for row in lab.status().rows if not row.ok] == [(snapshot.item("forward/web").reason,)]
+    forge("up")
+    eventually(monitor.snapshot, is_all_well, 60)
+
+
+@pytest.mark.long
+def test_the_workload_of_a_restored_cluster_is_starting(scene, monkeypatch):
+    forge, _, monitor = scene
+    monkeypatch.setattr("forge.app.monitor.clusters._created", lambda _: 0.0)
+    forge("fault", "stop", "east")
+    forge("fault", "restore", "--all")
+    seen = set()
+    eventually(monitor.snapshot, lambda one: seen.add(one.item(WEB).health) or is_all_well(one), 60)
+    assert "failing" not in seen
