@@ -26,6 +26,4 @@ def test_restart_loads_a_fix_and_spares_a_store(tmp_path):
         (forge.folder / "db.py").write_text(STORE)
         output, rows = drill(forge, "--url=http://web/", "--restart", check=0)
         assert rows["db"]["outcome"] == "recovered"
-        (note,) = (line for line in output.splitlines() if "already running" in line)
-        assert "db for" in note
-        assert "web for" not in note
+        assert "old code" not in output
