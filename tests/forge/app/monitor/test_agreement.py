@@ -41,9 +41,9 @@ def scene(tmp_path_factory):
         embedded_lab(tmp_path_factory.mktemp("lab"), spec, {"balancer.yaml": BALANCER}) as forge,
         pytest.MonkeyPatch.context() as patch,
     ):
+        forge("up")
         for name, value in forge.env.items():
             patch.setenv(name, value)
-        forge("up")
         with open_lab(forge.folder) as lab, closing(lab.monitor()) as monitor:
             yield forge, lab, monitor
 
