@@ -10,6 +10,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Literal
 
+# fmt: off
+type KindName = Literal[
+    "network", "image", "volume", "authority", "certificate", "secret", "cluster", "routes", "mirrors",
+    "balancer", "load", "certificate-secret", "step", "service", "forward", "link",
+    "fault", "run", "machine", "environment",
+]
+# fmt: on
+"""The kind in a resource's key. mypy reports a comparison with any other text.
+
+The last four have no traits, because they are not resources that a lab creates from its file.
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class KindTraits:
@@ -42,7 +54,7 @@ class KindTraits:
     keyed_field: Literal["fingerprint", "id"] | None = None
 
 
-TRAITS: Mapping[str, KindTraits] = {
+TRAITS: Mapping[KindName, KindTraits] = {
     "network": KindTraits("host", used_by=("service", "cluster")),
     "image": KindTraits("host", keyed_field="fingerprint"),
     "volume": KindTraits("host", used_by=("service",), is_storage=True, data_loss="deletes its data"),

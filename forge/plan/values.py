@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import cast
 
 from forge.plan.applied_fields import FieldEdit, Fields
-from forge.plan.kinds import NO_TRAITS, TRAITS, KindTraits
+from forge.plan.kinds import NO_TRAITS, TRAITS, KindName, KindTraits
 from forge.plan.objects import UNDO, CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import LabResource, Resource
 from forge.spec.lifetime import Lifetime
@@ -25,7 +26,7 @@ class Key:
     `balancer/east`, `certificate-secret/east/leaf/namespace/name`.
     """
 
-    kind: str
+    kind: KindName
     name: str
 
     def __str__(self) -> str:
@@ -46,7 +47,12 @@ class Key:
         kind, slash, name = text.partition("/")
         if not (kind and slash and name):
             raise ValueError(f"not a resource key: {text!r}")
-        return cls(kind, name)
+        return cls.of(kind, name)
+
+    @classmethod
+    def of(cls, kind: str, name: str) -> Key:
+        """Return the key for a kind that is known only at run time, such as a label's or a task's."""
+        return cls(cast("KindName", kind), name)
 
 
 @dataclass(frozen=True, slots=True)

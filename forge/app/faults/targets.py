@@ -97,9 +97,9 @@ def recorded_key(context: FaultContext, name: str) -> Key:
         )
     parts = (TargetType.SERVICE, TargetType.CLUSTER) if target.type is TargetType.EITHER else (target.type,)
     keys = [
-        Key(part.value, target.name)
+        Key.of(part.value, target.name)
         for part in parts
-        if Key(part.value, target.name) in context.state.resources
+        if Key.of(part.value, target.name) in context.state.resources
     ]
     if not keys:
         raise _unknown_target(context, name)

@@ -119,7 +119,7 @@ class Monitor:
         if session is None or self._files.config_error:
             return known
         if item.kind in ("service", "forward", "link"):
-            live = (session.services.result.value or {}).get(Key(item.kind, item.name))
+            live = (session.services.result.value or {}).get(Key.of(item.kind, item.name))
             events = timeline.events(self._files.activity, self._changes.entries, item.id, self.mask)
             if isinstance(live, LiveService) and live.endpoints:
                 known = Details(tuple(("Address", endpoint) for endpoint in live.endpoints))

@@ -59,7 +59,7 @@ class FieldRecorder:
         }
         self._entries: dict[Key, SpecModel] = {}
         for kind, entries in lists.items():
-            self._entries.update((Key(kind, entry.name), entry) for entry in entries)
+            self._entries.update((Key.of(kind, entry.name), entry) for entry in entries)
 
     def with_fields(self, desired: Desired) -> Desired:
         """Return the resource with its `fields`, unless its kind has none or a value is not known yet."""

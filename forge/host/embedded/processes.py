@@ -130,7 +130,7 @@ def observe_service(status: ProcessStatus) -> Observed:
     owner = labels.get("owner")
     ports = labels.get("published", "") if status.phase.value == Phase.RUNNING.value else ""
     return Observed(
-        key=Key(labels.get("kind", "service"), status.name),
+        key=Key.of(labels.get("kind", "service"), status.name),
         owner=None if owner is None else Owner(labels.get("environment", ""), owner),
         fingerprint=labels.get("fingerprint"),
         phase=Phase(status.phase.value),

@@ -290,7 +290,7 @@ class Fault:
         keeps_running = self._is_named_by_mode or self.mode is FaultMode.PARTITION
         if target.type in (TargetType.WORKLOAD, TargetType.NODE) or keeps_running:
             return Key(KIND, self.name)
-        return Key(str(target.type), target.name)
+        return Key.of(str(target.type), target.name)
 
     @property
     def cause(self) -> str:

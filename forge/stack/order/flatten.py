@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from typing import Final
 
 from forge.errors import ForgeError
 from forge.plan.interfaces.files import Files
@@ -22,7 +23,7 @@ from forge.spec.rules.captures import captures_in
 from forge.spec.rules.template_uses import StackInstance, TemplateAnalysis, in_stack
 from forge.spec.stacks import Step
 
-KIND = "step"
+KIND: Final = "step"
 
 
 def flatten(environment: Environment, files: Files | None = None) -> tuple[tuple[Key, StepResource], ...]:

@@ -66,7 +66,7 @@ class HaltingFault(FaultKind):
                 hint = "name a workload, as CLUSTER/KIND/NAME"
                 raise rejection(f"cannot {self.mode} one pod of {key}", "only a workload has pods", hint)
             reject_other_fault(context, str(key), self.mode)
-            if key.kind == TargetType.SERVICE:
+            if key.kind == "service":
                 injections.append(self._of_service(context, key))
             else:
                 injections.append(self._of_cluster(context, key))
@@ -176,7 +176,7 @@ def service_lapse(fault: Fault, lab: LabView) -> str:
 
     The result is always "" for a fault on a cluster or a workload, which are not checked.
     """
-    live = lab.services.get(fault.key) if fault.key.kind == TargetType.SERVICE else None
+    live = lab.services.get(fault.key) if fault.key.kind == "service" else None
     if live is not None and live.phase is Phase.RUNNING:
         return f"{fault.key} runs again"
     if live is not None and live.unpaused:

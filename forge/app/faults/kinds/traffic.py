@@ -103,7 +103,7 @@ class TrafficFault(FaultKind):
         no named peers and a target to which this machine sends requests directly. Otherwise a lack of traffic
         may simply mean that the requests do not need that link.
         """
-        target = Key(fault.target.type.value, fault.target.name)
+        target = Key.of(fault.target.type.value, fault.target.name)
         if fault.is_only_for_host and not self.has_met_traffic(fault, lab):
             return (
                 f"it met no traffic between this machine and {target}; it affects neither Unix sockets nor "
@@ -240,7 +240,7 @@ class Partition(DroppingFault):
         through_links = []
         for name in request.names:
             key = recorded_key(context, name)
-            if key.kind == TargetType.CLUSTER and request.traffic == ALL_TRAFFIC:
+            if key.kind == "cluster" and request.traffic == ALL_TRAFFIC:
                 injections.append(self._of_whole_cluster(context, key))
             else:
                 through_links.append(name)
