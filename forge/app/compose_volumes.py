@@ -2,7 +2,7 @@
 
 Other Compose files or variables can give the same lab volume another Compose name, and then mean other data.
 A new volume has its Compose name as a label. Folders of the embedded runtime, volumes with a `size` and
-volumes of earlier releases lack that label, so the names are also recorded with the lab.
+some existing volumes lack that label, so the names are also recorded with the lab.
 `forge.plan.compose.compose_volumes` decides when a changed name is refused.
 """
 

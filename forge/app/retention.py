@@ -212,7 +212,7 @@ def remember_kept(
     """Update the folder's record of kept data after a complete `down`.
 
     Args:
-        secrets: The digests of the lab's secrets, for a volume that was mounted by an earlier release.
+        secrets: The digests of the lab's secrets, for a volume whose record has none.
         unseen: The result of `unseen_volumes`.
     """
     record = _record(lab, state)

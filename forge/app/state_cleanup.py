@@ -41,7 +41,7 @@ _GENERATED_FILES = (
 )
 """Patterns of the files outside `runtime` that Forge writes and `down` deletes.
 
-They include an earlier release's cache.
+They include a cache that Forge no longer writes.
 """
 
 

@@ -61,8 +61,8 @@ def _versions(declared: Certificates, facts: RuntimeFacts) -> dict[str, str]:
     """Map each issued certificate's name to a string that changes when its Secrets must be updated.
 
     For a CA, the string is its PEM certificate. For a leaf, it is the certificate's hash. The PEM of the
-    leaf's CA is appended only if that CA is an intermediate or the parent of one, so that Secrets written by
-    earlier Forge releases do not look outdated.
+    leaf's CA is appended only if that CA is an intermediate or the parent of one, so that existing Secrets
+    without it do not look outdated.
     """
     chained = {name for a in declared.authorities if a.parent for name in (a.name, a.parent)}
     chains = {

@@ -6,7 +6,7 @@ are excluded because they do not affect what is created.
 
 A plain hash confirms a guess at a password, so hashes that may cover a password are keyed with the lab's
 random key.
-The HMAC is taken of the plain hash. That converts what earlier releases stored without knowing their inputs.
+The HMAC is taken of the plain hash. So a plain hash in a label or a state converts without its inputs.
 """
 
 from __future__ import annotations

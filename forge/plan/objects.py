@@ -11,10 +11,7 @@ FIELD_MANAGER = "praxis-forge"
 _SELF_DELETING = "ttl:watched"
 """The value of `ObjectRef.fields` for a Job that deletes itself, which is exempt from drift detection."""
 _SELF_DELETING_UNWATCHED = "ttl"
-"""The value of `ObjectRef.fields` that older releases wrote for a Job that deletes itself.
-
-Those releases did not record how such a Job ended.
-"""
+"""The value of `ObjectRef.fields` in a stored record of a Job that deletes itself, whose end is unknown."""
 
 type Object = dict[str, Any]
 """A Kubernetes object as decoded JSON."""

@@ -237,7 +237,7 @@ def _prepare_existing(task: StepTask, manifest: Object, live: Object) -> Object 
     """
     meta = live["metadata"]
     ref = replace(ObjectRef.of(manifest), namespace=meta.get("namespace", ""), uid=meta["uid"])
-    # Labs that an earlier Forge let share an object go on sharing it.
+    # Labs that have both recorded an object go on sharing it.
     if ref.uid not in task.view.recorded_uids and (lab := other_lab(live, task.kube, task.context.owner)):
         raise taken(task.name, ref, lab)
     live = take_from_chart(task, ref, manifest, live)

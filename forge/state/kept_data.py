@@ -39,7 +39,7 @@ class KeptData(BaseModel, defer_build=True):
         compose_names: For each volume of the lab, the names under which Docker Compose would store its data.
         secrets: By a volume's actual name, the digest of each generated secret that its services got.
         by_default: The actual names of the volumes that forge.yaml declared without `keep`.
-        state_dir: The state directory; empty from earlier releases.
+        state_dir: The state directory; empty if the record lacks it.
     """
 
     root: str

@@ -20,8 +20,7 @@ class OptIn:
         has_row: True if the table lists the fault as skipped when nobody asks for it. Faults that earlier
             releases did not have get no row, so that the tables and reports of existing labs stay the same.
         own_target: A target pattern that selects only these faults. If it is set, an argument that also
-            selects an ordinary fault does not request them, so that `partition:*` keeps the rows that it had
-            in earlier releases.
+            selects an ordinary fault does not request them, so that `partition:*` selects only ordinary ones.
     """
 
     reason: str

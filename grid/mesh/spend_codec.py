@@ -60,7 +60,7 @@ class SpendGossip:
         is_recovering: True if the site has a new ledger, and withholds `cents` until a peer sends its earlier
             spend back in `held`.
         extended: False if the sending operator knows only all-time `cents`, or tracks no spend.
-        stamp: The version of `cents`. None for an operator of 0.3.0 or earlier.
+        stamp: The version of `cents`. None if the sender gives none.
         receipts: For each other site, the last totals that its earlier leaders gossiped.
         taken: The stamps of the receipts that peers offered to this site, and that `cents` includes.
     """

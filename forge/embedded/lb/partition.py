@@ -1,7 +1,7 @@
 """Network partitions between embedded clusters, enforced by each cluster's Service relays.
 
 `partition.json` in a cluster's directory lists the directories of the lab's partitioned clusters. The daemon
-reads it at start-up and on SIGWINCH, which a daemon of an older Forge ignores, and then copies it to
+reads it at start-up and on SIGWINCH, and then copies it to
 `partition.applied`. All processes share the loopback interface, so a client's cluster is found from the owner
 of its socket.
 """

@@ -173,7 +173,7 @@ class ProcessStatus:
     def with_ended_runs(self, runs: list[tuple[float, float]]) -> ProcessStatus:
         """Return a copy of the status that stores the last three *runs*, each a start time and a duration.
 
-        They are kept in a label, because an older Forge would refuse a status with a new field.
+        They are kept in a label, so that the stored status needs no new field.
         """
         return replace(self, labels={**self.labels, "ended-runs": json.dumps(runs[-3:])})
 

@@ -1,7 +1,7 @@
 """Create, observe and remove a lab's volumes: named ones, and one for each VOLUME of a service's image.
 
 They are labelled and outlive containers, so no data is lost if Forge is killed between removing a container
-and creating its successor. Containers of earlier releases have anonymous volumes, which cannot be labelled
+and creating its successor. An existing container may have anonymous volumes, which cannot be labelled
 afterwards. Before such a container is removed, an empty labelled volume is created whose label names the
 anonymous one.
 

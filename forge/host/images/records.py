@@ -2,7 +2,7 @@
 
 A missing or damaged file counts as empty. The image is then loaded into the nodes again, or rebuilt in full
 and its containers restarted, so old code is not left running. The exception is the record of an image's
-parent images. Without it they count as unchanged, because earlier releases recorded none.
+parent images. Without it they count as unchanged, so that an image without that record is not rebuilt.
 """
 
 from __future__ import annotations

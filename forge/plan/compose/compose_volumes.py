@@ -39,7 +39,7 @@ def is_shared(held: Collection[str]) -> bool:
     """Return True unless a lab's volume is known to hold the data of exactly one Compose volume.
 
     *held* has the names of the Compose volumes, such as `dev_data` and `test_data`, as which the volume has
-    been used. Only an earlier release can have left a volume with several names, or with unknown ones.
+    been used. An existing volume may have several names, or unknown ones; a new one has exactly one.
     """
     return len(held) != 1 or UNKNOWN_NAME in held
 
@@ -48,7 +48,7 @@ def second_name_rejection(volume: str, held: Collection[str], meant: str) -> Usa
     """Return the error FG0961 if a lab's volume holds one Compose volume's data and is wanted for another.
 
     That happens when `name: ${STAGE}_data` resolves to another name than before. Returns None if the volume
-    has been used under that name, or if an earlier release has recorded no name.
+    has been used under that name, or if no name was recorded for it.
 
     Args:
         held: The Compose names whose data the volume already holds.

@@ -13,7 +13,7 @@ from forge.plan.values import Desired, Key, Observed, Plan
 def changed_inputs_text(image: Observed) -> str:
     """Return the plan's reason for rebuilding an image, with the changed files if they are known.
 
-    They are unknown if only a build argument changed, or if an earlier release built the image.
+    They are unknown if only a build argument changed, or if the image has no record of its files.
     """
     if not image.changed_inputs:
         return "its build inputs changed"

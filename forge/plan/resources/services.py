@@ -124,14 +124,14 @@ class ServiceResource:
         address: The service's IP address, if it joins the lab network. On the embedded runtime, it always has
             one.
         inherit_host_group: Add the state directory's group to the process.
-        hostname: None means the service's name. That default is not hashed, so containers of earlier releases
+        hostname: None means the service's name. That default is not hashed, so existing containers
             are not replaced.
         flags: Further flags for `docker create`.
         peers: The lab's host names and IP addresses, which are exempted from an HTTP proxy.
         folder: The lab's folder, in which a service without an image runs. Forge never clears it.
         is_job: True if the service is known to be a job. This is left out of the fingerprint, or adding `job:
             true` would repeat the job.
-        unset_env: Variables of the image to remove. Not hashed, so that containers of earlier releases stay.
+        unset_env: Variables of the image to remove. Not hashed, so that existing containers stay.
     """
 
     name: str

@@ -79,7 +79,7 @@ def with_retention(
     A volume's fingerprint is its `keep` setting: KEEP, DEFAULT or DISPOSABLE.
     """
     recorded_setting = None if record is None else record.fingerprint
-    # Earlier releases recorded `keep: false` as DEFAULT. That is no change to apply: `down` reads the file.
+    # A record may have DEFAULT for `keep: false`. That is no change to apply: `down` reads the file.
     if recorded_setting == DEFAULT and desired is not None and desired.fingerprint == DISPOSABLE:
         recorded_setting = DISPOSABLE
     is_claimed = record is not None or desired is not None

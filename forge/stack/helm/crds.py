@@ -102,7 +102,7 @@ def _may_update(live: Object, release: HelmRelease, view: ClusterView, owner: Ow
     if holder := _holder(live):
         is_leaving = holder in view.namespaces.releases and holder not in view.inventory.releases
         return holder == release or is_leaving or not revisions(holder, view.kube)
-    # An earlier Forge left the CRDs to helm, and marked neither them nor the release.
+    # CRDs that helm itself installed have no mark, and neither has their release.
     stored = revisions(release, view.kube) if release in view.namespaces.releases else []
     by_helm = owned_fields(live, lambda entry: entry.get("manager") == HELM_MANAGER)
     return bool(stored) and not any(map(lab_of, stored)) and ("f:spec", "f:versions") in by_helm

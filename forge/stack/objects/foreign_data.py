@@ -80,7 +80,7 @@ def noting_new_objects(cluster: str, context: ApplyContext) -> Iterator[None]:
 def note_stateful_sets(refs: Iterable[ObjectRef], cluster: str, context: ApplyContext) -> None:
     """Note the claims of the lab's StatefulSets before those among *refs* are deleted.
 
-    A step of an earlier release has not done so.
+    The step that applied them may have noted none.
     """
     if any(ref.kind == _STATEFUL_SET for ref in refs) and is_shared(cluster, context):
         _note(cluster, context, None)

@@ -243,7 +243,7 @@ class SupervisedProcess:
         self._loop.add_reader(child.exited, self._on_exit)
         self._set(
             phase=ProcessPhase.RUNNING,
-            labels={**self.spec.labels, **self.status.labels},  # an older Forge recorded fewer
+            labels={**self.spec.labels, **self.status.labels},  # a stored status may have fewer
             pid=child.pid,
             ticks=child.ticks,
             run=self.status.run + 1,
