@@ -122,12 +122,16 @@ async def test_a_budget_that_counts_a_model_without_stopping_it(tmp_path, server
     assert ("count own at the cluster unused" in condition.message) is not applies
 
 
-async def test_an_older_operator_gets_no_field_that_it_would_reject(tmp_path, server):
-    newer = {"spend", "outcomes", "limits"}
+async def test_outcomes_and_limits_are_sent_only_on_request(tmp_path, server):
+    optional = {"spend", "outcomes", "limits"}
     async with gateway(tmp_path, server, {}, capped_at("vendor")) as (made, client):
-        for query, fields in (("", set()), ("?outcomes", newer - {"limits"}), ("?outcomes&limits", newer)):
+        for query, fields in (
+            ("", {"spend"}),
+            ("?outcomes", optional - {"limits"}),
+            ("?outcomes&limits", optional),
+        ):
             status = await client.get(f"http://127.0.0.1:{made.admin_port}/status{query}")
-            assert newer & set(status.json()) == fields
+            assert optional & set(status.json()) == fields
 
 
 @pytest.mark.parametrize(

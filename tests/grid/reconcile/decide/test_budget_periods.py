@@ -116,7 +116,7 @@ def test_an_unknown_trailing_field_leaves_the_all_time_spend(extension):
     assert read_spend(state) == SpendGossip({(ALL_TIME, "acme"): 7})
 
 
-def test_release_0_2_0_reads_the_all_time_spend_of_a_state_with_periods():
+def test_the_last_release_reads_the_all_time_spend_of_a_state_with_periods():
     mesh = Mesh("daily")
     mesh.spend("a", 2)
     mesh.run()
