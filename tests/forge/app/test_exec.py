@@ -255,7 +255,9 @@ def test_an_undo_follows_the_labs_folder(lab, saved_by):
         (saved,) = lab.folder.glob(".forge/secrets/_undo/*")
         forget(saved, "root", "state_dir")
     if saved_by == "one with no paths in its state":
-        forget(lab.lab.store.path, "root", "home")
+        state = lab.lab.store.path
+        forget(state, "root", "home", "file")
+        state.write_text(json.dumps(json.loads(state.read_text()) | {"version": 3}))
     lab.folder = lab.folder.rename(lab.folder.with_name("lab 2"))
     assert lab.down().failed == {}
     assert logged(lab) == ["read", "written"]

@@ -27,7 +27,8 @@ def lab(request, tmp_path, monkeypatch):
     made.up()
     if request.param != "now":
         state = made.lab.store.path
-        state.write_text(json.dumps({k: v for k, v in json.loads(state.read_text()).items() if k != "home"}))
+        stored = {k: v for k, v in json.loads(state.read_text()).items() if k not in ("home", "root", "file")}
+        state.write_text(json.dumps(stored | {"version": 3}))
     return made
 
 
