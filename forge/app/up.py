@@ -20,6 +20,7 @@ from forge.app.reconcile.inotify import inotify_warning
 from forge.app.reconcile.link_sync import unsupported_link
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
+from forge.app.reconcile.second_pass import as_one_run, has_moved_a_capture
 from forge.app.reconcile.subnet import with_reserved_subnet
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.same_command import up_command
@@ -189,29 +190,42 @@ def up(
         if state.test_suffix is None:
             restore_after_tests(lab.state_dir)
         prepared = _prepare_command(lab, state, listener.note, request, pull=cancel)
-        listener.plan(prepared.plan)
-        deletions = _policy(prepared, request, command).admit(prepared.plan)
-        if rejection := _rejection(prepared, listener.note, request, deletions):
-            raise rejection
-        _preflight(lab, prepared, listener.note)
-        prepared = with_reserved_subnet(prepared, _plan_again(prepared, request))
-        _before_volumes(prepared, request)
-        applied, outcome = apply_plan(
-            prepared,
-            deletions,
-            listener.event,
-            listener.note,
-            cancel,
-            restore_fault=restore_fault,
-            parallel=request.parallel,
-            timeout_s=request.timeout_s,
-            require_all=request.wait or prepared.desired_state.spec.spec.wait,
-            stay_up_s=request.stay_up_s,
-            on_applied=listener.applied,
-        )
-        if outcome.failed:
-            _warn_about_inotify(prepared, listener.note)
-        return applied, outcome
+        applied, outcome = _apply(prepared, listener, cancel, request, command)
+        if not (is_whole and outcome.is_complete and has_moved_a_capture(prepared, applied)):
+            return applied, outcome
+        listener.note("a captured address has changed during this run, so its readers are updated too")
+        request = replace(request, replace=(), rebuild=False, repeats_one_offs=False, known_state=None)
+        prepared = _prepare(lab, lab.store.read(), listener.note, request)
+        return as_one_run((applied, outcome), _apply(prepared, listener, cancel, request, command))
+
+
+def _apply(
+    prepared: PreparedPlan, listener: RunListener, cancel: Cancel, request: RunOptions, command: str
+) -> tuple[Plan, RunOutcome]:
+    """Show a plan, and apply it unless the command must refuse it."""
+    listener.plan(prepared.plan)
+    deletions = _policy(prepared, request, command).admit(prepared.plan)
+    if rejection := _rejection(prepared, listener.note, request, deletions):
+        raise rejection
+    _preflight(prepared.lab, prepared, listener.note)
+    prepared = with_reserved_subnet(prepared, _plan_again(prepared, request))
+    _before_volumes(prepared, request)
+    applied, outcome = apply_plan(
+        prepared,
+        deletions,
+        listener.event,
+        listener.note,
+        cancel,
+        restore_fault=restore_fault,
+        parallel=request.parallel,
+        timeout_s=request.timeout_s,
+        require_all=request.wait or prepared.desired_state.spec.spec.wait,
+        stay_up_s=request.stay_up_s,
+        on_applied=listener.applied,
+    )
+    if outcome.failed:
+        _warn_about_inotify(prepared, listener.note)
+    return applied, outcome
 
 
 def _before_volumes(prepared: PreparedPlan, request: RunOptions) -> None:

@@ -33,7 +33,7 @@ from forge.spec.flat_network import all_ranges
 from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
 from forge.spec.load import Loaded
 from forge.spec.model import Environment
-from forge.stack.changes.summary import summary
+from forge.stack.changes.summary import planned_summary
 from forge.state.model import State
 
 Note = Callable[[str], None]
@@ -105,7 +105,7 @@ def load_desired_state(
     private = loaded.private_inputs.values()
     for key, one in desired.items():
         if isinstance(one.resource, StepResource):
-            desired[key] = replace(one, summary=summary(one.resource.step, private))
+            desired[key] = replace(one, summary=planned_summary(one.resource, private))
     return DesiredState(
         spec.metadata.name,
         runtime,

@@ -4,11 +4,23 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
+from contextlib import suppress
 
+from forge.errors import ForgeError
+from forge.plan.resources import StepResource
 from forge.spec.redaction.values import MASK
 from forge.spec.stacks import Step
+from forge.stack.template import should_run
 
 _LOGIN_OR_QUERY = re.compile(r"(?<=://).*@|[?#].*")
+
+
+def planned_summary(resource: StepResource, private: Collection[str]) -> str:
+    """Return the `summary` of a step in one cluster, or say that it is skipped there."""
+    with suppress(ForgeError):  # the condition may read a value that is not known yet
+        if not should_run(resource.step.when, resource.scope):
+            return "skipped, because its `when` is false"
+    return summary(resource.step, private)
 
 
 def summary(step: Step, private: Collection[str]) -> str:

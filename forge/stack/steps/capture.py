@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from forge.spec.model import Environment
 
 _SERVICE_NAMES = ("service", "services", "svc")
-_ADDRESS_OR_PORT = re.compile(r"\b(loadBalancer|loadBalancerIP|clusterIPs?|externalIPs|ports)\b")
-_INGRESS = re.compile(r"\bloadBalancer\.ingress\b")
+_ADDRESS_OR_PORT = re.compile(r"\b(loadBalancer(IP)?|ingress|ip|clusterIPs?|externalIPs|ports?|nodePort)\b")
+_INGRESS = re.compile(r"(\bloadBalancer|\.)\.ingress\b")
 
 
 @final

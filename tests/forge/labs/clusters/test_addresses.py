@@ -77,6 +77,26 @@ def test_the_readers_of_a_capture_follow_a_service_that_was_made_again(forge):
     assert problems(forge) == []
 
 
+def test_the_readers_follow_a_service_that_the_same_up_makes_again(forge):
+    remake = "kubectl delete service gw && kubectl create service loadbalancer gw --tcp=9090"
+    port = {"type": "capture", "resource": "svc/gw", "jsonpath": "{..port}", "key": "port"}
+    stacks = {
+        "port": {"steps": [port]},
+        "tool": {"steps": [{"type": "exec", "command": ["sh", "-c", f"{remake} && echo row >>remade"]}]},
+        "peer": {
+            "steps": [{"type": "configmap", "name": "peer", "data": {"port": "{{ captures.east.port }}"}}]
+        },
+    }
+    for east, expected in ((["port"], "8080"), (["port", "tool"], "9090")):
+        clusters = [{"name": "east", "stacks": east}, {"name": "west", "stacks": ["peer"]}]
+        write_lab(forge.folder, network={"loadBalancer": {"poolSize": 2}}, clusters=clusters, stacks=stacks)
+        changes = forge.data("up")["plan"]["changes"]
+        assert kubectl(forge, "west", "get", "cm/peer", "-ojsonpath={.data.port}") == expected
+    assert [change["name"] for change in changes] == ["east/tool/01-exec", "west/peer/01-configmap"]
+    assert (forge.folder / "remade").read_text() == "row\n"
+    assert problems(forge) == []
+
+
 def test_a_pool_grows_and_gives_up_only_unused_addresses(forge):
     expose(forge, "second")
     write(forge.folder, pool_size=4)
@@ -156,3 +176,12 @@ def test_an_inserted_step_does_not_make_the_plan_undo_a_moved_one(request, tmp_p
         assert not (tmp_path / "undone").exists()
     finally:
         forge("down")
+
+
+def test_a_plan_says_which_step_is_skipped(request, tmp_path):
+    step = {"type": "namespace", "name": "hub", "when": "{{ cluster.name }} == east"}
+    clusters = [{"name": name, "stacks": ["hub"]} for name in ("east", "west")]
+    write_lab(tmp_path, clusters=clusters, stacks={"hub": {"steps": [step]}})
+    plan = ForkedForge(tmp_path, runtime_environ(request, "embedded", tmp_path, None))("plan").stdout
+    east, west = (line for line in plan.splitlines() if "namespace" in line)
+    assert (east.split()[-1], "skipped, because its `when` is false" in west) == ("hub", True)
