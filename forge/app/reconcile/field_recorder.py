@@ -40,6 +40,8 @@ class FieldRecorder:
     def __init__(self, spec: Environment, loaded: Loaded, key: bytes) -> None:
         self._key = key
         self._private = [value for value in loaded.private_inputs.values() if value]
+        # A command that is one string is split after its inputs are filled in.
+        self._private_words = set(re.findall(r"[^\s\"']+", " ".join(self._private)))
         documents = loaded.source.documents.values()
         self._compose_text = "\n".join(one.text for one in documents if one.root.span.is_compose)
         lab = spec.spec
@@ -69,10 +71,12 @@ class FieldRecorder:
         fields = {}
         for path, value in _leaves(settings, ()):
             is_shown = self._is_literal(desired.key, path, value) and _is_harmless(path, value)
+            if path[0] == "files" and path[-1] == "content":
+                is_shown = is_shown and not may_name_secret(settings["files"][path[1]]["target"])
             fields[_dotted(path)] = value if is_shown else hidden(value, self._key)
         return replace(desired, fields=fields)
 
-    def _settings(self, desired: Desired) -> Mapping[str, object] | None:
+    def _settings(self, desired: Desired) -> Mapping[str, Any] | None:
         resource = desired.resource
         if isinstance(resource, BalancerResource):
             source = resource.manifest and (resource.manifest.url or resource.manifest.path)
@@ -94,6 +98,8 @@ class FieldRecorder:
         """Whether the value stands in forge.yaml or a Compose file, or comes from a public input."""
         texts = [str(one) for one in (value if isinstance(value, list) else [value])]
         if any(private in text for private in self._private for text in texts):
+            return False
+        if path[0] in _COMMANDS and not self._private_words.isdisjoint(texts):
             return False
         written = self._entries.get(key)
         if key.kind == "service" and path[0] in _COMMANDS[:2]:

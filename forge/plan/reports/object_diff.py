@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import re
 from base64 import b64decode, b64encode
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Key, Verb
-from forge.spec.redaction.plain import is_plain_setting
+from forge.spec.redaction.plain import doubtful_arguments, is_plain_setting
 from forge.spec.redaction.values import MASK, without_secrets
 
 _BOOKKEEPING = (
@@ -25,6 +25,7 @@ _BOOKKEEPING = (
 )
 _CREDENTIAL = re.compile(r"PRIVATE KEY|(passw\w+|token|secret|api[-_]?key)[\"']?\s*[:=]", re.IGNORECASE)
 _VARIABLE = re.compile(r"[cC]ontainers\[[^]]+\]\.env\[([A-Za-z_][^]]*)\]\.value$")
+_ARGUMENT = re.compile(r"(.*\.(?:args|command))\[([0-9]+)\]")
 _SHORTEST_SUBSTRING = 4
 
 
@@ -71,10 +72,21 @@ def field_changes(before: Object, after: Object, secrets: Collection[str]) -> tu
         is_secret = path.startswith(opaque) or values != [side.get(path) for side in redacted]
         if variable := _VARIABLE.search(path):
             is_secret = not all(is_plain_setting(variable[1], str(v)) for v in values if v is not None)
+        is_secret = is_secret or _is_doubtful_argument(path, old) or _is_doubtful_argument(path, new)
         if is_secret or any(contains_secret(str(v), secrets) for v in values if v is not None):
             values = [None if value is None else MASK for value in values]
         changes.append(FieldChange(path, *values))
     return tuple(changes)
+
+
+def _is_doubtful_argument(path: str, leaves: Mapping[str, object]) -> bool:
+    """Whether the field is an argument of a container's command that may be a secret, as `-pPASSWORD` is."""
+    argument = _ARGUMENT.fullmatch(path)
+    if argument is None or path not in leaves:
+        return False
+    index = int(argument[2])
+    words = [str(leaves.get(f"{argument[1]}[{earlier}]", "")) for earlier in range(index + 1)]
+    return index in doubtful_arguments(words)
 
 
 def contains_secret(text: str, secrets: Collection[str]) -> bool:

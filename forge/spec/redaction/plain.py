@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from forge.spec.redaction.values import is_secret_name
+from forge.spec.redaction.values import doubtful_words, is_secret_name
 
 _PLAIN = re.compile(r"|[A-Za-z][a-z]{0,15}|[A-Z]{1,5}|-?[0-9]{1,5}(\.[0-9]{1,3})?")
 _FLAG = re.compile(r"-[A-Za-z]|--[a-z][a-z-]{0,31}")
@@ -42,3 +42,20 @@ def is_plain_command(words: Sequence[str]) -> bool:
         elif not _PLAIN.fullmatch(word) or re.fullmatch(r"-[A-Za-z]", previous):
             return False
     return True
+
+
+def doubtful_arguments(arguments: Sequence[str]) -> set[int]:
+    """Return the positions of the arguments to mask where a command is quoted, as in an error or a diff.
+
+    These are the `doubtful_words`, and each value whose flag or `name=` hints at a secret.
+    """
+    doubtful = doubtful_words(arguments)
+    previous = ""
+    for index, argument in enumerate(arguments):
+        for word in argument.split():  # an argument may be a whole script
+            is_flag_value = _FLAG.fullmatch(previous) and not word.startswith("-")
+            names = [word.rpartition("=")[0], previous if is_flag_value else ""]
+            if any(name.startswith("--from-literal") or may_name_secret(name) for name in names):
+                doubtful.add(index)
+            previous = word
+    return doubtful

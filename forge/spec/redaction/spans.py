@@ -10,8 +10,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span, display_key
-from forge.spec.redaction.plain import is_plain_setting, may_name_secret
-from forge.spec.redaction.values import doubtful_words
+from forge.spec.redaction.plain import doubtful_arguments, is_plain_setting, may_name_secret
 
 SECRET_KEYS = frozenset(
     {"values", "properties", "secrets", "inputs", "kindConfig", "lists", "files", "labels"}
@@ -45,7 +44,7 @@ def doubtful_parts(node: Node) -> list[Node]:
     words = [item.written or item.text for item in items if isinstance(item, ScalarNode)]
     if len(words) < len(items):
         return [node]
-    return [items[index] for index in doubtful_words(words)]
+    return [items[index] for index in doubtful_arguments(words)]
 
 
 def _is_plain_literal(node: ScalarNode, path: Path) -> bool:

@@ -4,7 +4,7 @@ import copy
 import json
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from forge import catalog
@@ -22,7 +22,11 @@ from tests.forge.spec.reading import load_text
 
 KEY = b"k" * 32
 LAB = {
-    "inputs": [{"name": "PRIVATE"}, {"name": "PUBLIC", "secret": False}],
+    "inputs": [
+        {"name": "PRIVATE"},
+        {"name": "WORDS", "default": "some words"},
+        {"name": "PUBLIC", "secret": False},
+    ],
     "clusters": [{"name": "west", "nodes": {"workers": 0}, "nodeImage": "node:1"}],
     "volumes": [{"name": "data", "keep": False}],
     "forwards": [{"name": "ui", "cluster": "west", "localPort": 3000}],
@@ -39,8 +43,9 @@ LAB = {
             "envFile": ["door.env"],
             "env": {"NAME": "door", "IN": "${env:PRIVATE}", "OUT": "${env:PUBLIC}"},
             "ports": [{"host": 80, "container": 80}],
-            "files": [{"target": "/etc/a", "content": "a"}],
-        }
+            "files": [{"target": "/etc/a", "content": "a"}, {"target": "/run/db_password", "content": "a"}],
+        },
+        {"name": "tool", "image": "tool:1", "command": "login ${env:WORDS}"},
     ],
 }
 DOOR = ("services", 0)
@@ -55,6 +60,7 @@ SHOWN = [
     ("service/door", "args", (*DOOR, "args"), ["serve", "--port=80"]),
     ("service/door", "env.NAME", (*DOOR, "env", "NAME"), "gate"),
     ("service/door", "env.OUT", "PUBLIC", "loud"),
+    ("service/door", "files[0].content", (*DOOR, "files", 0, "content"), "on"),
     ("service/door", "ports[0].host", (*DOOR, "ports", 0, "host"), 81),
 ]
 SECRET = [
@@ -67,6 +73,8 @@ SECRET = [
     ("service/door", "args", (*DOOR, "args"), ["redis", "-a", "{}"]),
     ("service/door", "args", (*DOOR, "args"), ["redis", "--requirepass", "{}"]),
     ("service/door", "files[0].content", (*DOOR, "files", 0, "content"), "user {}"),
+    ("service/door", "files[1].content", (*DOOR, "files", 1, "content"), "{}"),
+    ("service/tool", "command", "WORDS", "bob {}"),
     ("image/app:1", "build.args.NPM_TOKEN", ("images", 0, "build", "args", "NPM_TOKEN"), "{}"),
 ]
 
@@ -128,6 +136,8 @@ def test_the_plan_shows_exactly_the_edited_field(folder, key, path, where, value
 
 
 @given(st.sampled_from(SECRET), st.from_regex(r"qz[a-z]{5,9}([A-Z0-9]{1,9})?", fullmatch=True))
+@example(SECRET[-3], "qzplain")
+@example(SECRET[-2], "qzplain")
 def test_a_secret_is_named_but_neither_shown_nor_stored(folder, row, secret):
     key, path, where, pattern = row
     before, after = (

@@ -37,6 +37,11 @@ def hidden_texts(text: str, *unknown: Path) -> list[str]:
             ["--token=z", "y", "k3J9x0Qp"],
             id="arguments",
         ),
+        pytest.param(
+            "args: [--cookie, open, --setcookie=open, --from-literal=a=open, --mode, fast, --n=1]",
+            ["open", "--setcookie=open", "--from-literal=a=open"],
+            id="arguments whose flag only hints at a secret",
+        ),
         pytest.param("values: {a: {b: [x]}}", ["x"], id="values at any depth, their keys stay"),
         pytest.param("env: {A: {b: x}}", ["{b: x}"], id="what is nested in env goes whole"),
         pytest.param("env: {A: [x]}", ["[x]", "x"], id="a list in env too"),
