@@ -14,7 +14,7 @@ from forge.plan.faults.node_faults import node_faults
 from forge.plan.faults.records import Fault, FaultMode, FaultTarget, TargetType
 from forge.plan.network.balanced_services import BalancedService
 from forge.plan.readiness.states import Cause, State
-from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
+from forge.plan.reports.status import NOT_CREATED, Health, LabStatus, ResourceStatus, WorkloadStatus
 from forge.plan.resources import ClusterResource, Driver, ServiceResource
 from forge.plan.values import PAUSED, UNREACHABLE, Phase
 from forge.render.status import note_lines, problems_of, table
@@ -50,14 +50,24 @@ def overview_lines(status: LabStatus, now: float, style: Style, width: int | Non
     if not status.rows and not status.attached_to:
         return [_headline(status, [], style), "The lab is not up, and forge.yaml defines no resources."]
     rows = list(_rows(status))
-    problems = []
-    for row in rows:
-        problems += [f"{row.name.strip()}: {text}" for text in row.problems]
     lines = [_headline(status, rows, style)]
-    for part in (_table(rows, now, style, width), note_lines(status, problems, now, style)):
+    for part in (_table(rows, now, style, width), note_lines(status, _problems(rows), now, style)):
         if part:
             lines += ["", *part]
     return lines
+
+
+def _problems(rows: Sequence[_Row]) -> list[str]:
+    """Return the lines below the table. Resources that are not created yet are only counted."""
+    absent = [row for row in rows if list(row.problems) == [NOT_CREATED]]
+    is_counted = len(absent) > 1
+    problems = []
+    for row in rows:
+        if not (is_counted and row in absent):
+            problems += [f"{row.name.strip()}: {text}" for text in row.problems]
+    if is_counted:
+        problems.append(f"{len(absent)} resources are {NOT_CREATED}; `up` creates them")
+    return problems
 
 
 def _headline(status: LabStatus, rows: Sequence[_Row], style: Style) -> str:
@@ -174,10 +184,10 @@ def _resource_row(resource: ResourceStatus) -> _Row:
 
 def _state(resource: ResourceStatus) -> str:
     live = resource.live
-    if live is None:
-        return "not created" if resource.recorded is None else "missing"
     if resource.unfinished:
         return resource.unfinished
+    if live is None:
+        return "not created" if resource.recorded is None else "missing"
     if live.phase is Phase.STOPPED and live.detail.startswith(UNREACHABLE) and not resource.ok:
         return "not answering"
     if live.phase is Phase.FAILED and live.exit_code is not None:

@@ -19,6 +19,8 @@ from forge.plan.values import UNREACHABLE, Desired, Key, Observed, Owner, Phase,
 from forge.probes.result import ProbeResult
 from forge.spec.lifetime import Lifetime
 
+NOT_CREATED = "not created yet"
+
 
 class Health(StrEnum):
     """The result of a resource's health check, as `status` shows it.
@@ -203,13 +205,10 @@ def with_unfinished_run(
         is_locked: True if a command holds the lab's lock, and so is changing the lab at this moment.
     """
     record = row.recorded
-    if (
-        row.key.kind != "step"
-        or row.live is None
-        or record is None
-        or record.phase is not RecordPhase.CREATING
-    ):
+    if row.key.kind != "step" or record is None or record.phase is not RecordPhase.CREATING:
         return row
+    if row.live is None and row.drift:  # a command that fails leaves nothing to observe
+        row = replace(row, drift=("its last run did not finish",))
     # A record that is older than the last command was left by an earlier command. So the last command's
     # outcome says nothing about this step.
     if record.at < began_at or outcome not in ("running", "interrupted"):
@@ -231,7 +230,7 @@ def _drift(
     if judged and desired is None and live is not None:
         found.append("no longer in forge.yaml")
     if desired is not None and desired.start and live is None:
-        found.append("missing" if recorded is not None else "not created yet")
+        found.append("missing" if recorded is not None else NOT_CREATED)
     if desired is not None and desired.owned and live is not None:
         is_modified = live.fingerprint is None and live.phase is Phase.BROKEN
         applied = recorded.fingerprint if is_modified and recorded else live.fingerprint

@@ -59,6 +59,23 @@ def test_a_problem_is_named_once_and_namesakes_get_their_namespace():
     assert lines[-2:] == ["! east/b/deployment/web: no probe passed", "! certificate/api: tls.crt gone"]
 
 
+def test_a_failed_command_stands_out_from_what_waits_for_it():
+    names = ("01-exec", "02-manifest", "03-capture")
+    command, *later = (
+        replace(row(f"step/east/a/{name}", drift=("not created yet",)), live=None) for name in names
+    )
+    record = Recorded(command.key, RecordPhase.CREATING, at=5.0)
+    command = replace(command, recorded=record, drift=("missing",))
+    command = with_unfinished_run(command, 1.0, "failed", is_locked=False)
+    lines = shown(command, *later)
+    assert lines[4].split() == ["step/east/a/01-exec", "failed"]
+    assert lines[-2:] == [
+        "! step/east/a/01-exec: its last run did not finish",
+        "! 2 resources are not created yet; `up` creates them",
+    ]
+    assert shown(later[0])[-1] == "! step/east/a/02-manifest: not created yet"
+
+
 def test_further_addresses_get_lines_of_their_own_but_not_in_a_pipe():
     service = replace(row("service/mail", Phase.RUNNING), endpoints=("127.0.0.1:1025", "127.0.0.1:8025"))
     assert shown(service)[4].endswith("127.0.0.1:1025, 127.0.0.1:8025")

@@ -234,7 +234,9 @@ class KindClusters:
     ) -> kubeconfig.KubeContext:
         if cancel.is_set():
             raise readiness.interrupted(wanted.name)
-        with tempfile.TemporaryDirectory(prefix="praxis-kind-") as directory:
+        # In the cluster's own folder, `down` also deletes the credentials that a killed run leaves.
+        parent = ClusterDirectory(self._state_dir, wanted.name).path.absolute()
+        with tempfile.TemporaryDirectory(prefix="kind-", dir=parent) as directory:
             folder = Path(directory)
             file, access = folder / "kind.yaml", folder / "kubeconfig"
             file.write_text(kind_cli.configuration(wanted), encoding="utf-8")

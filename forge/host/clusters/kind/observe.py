@@ -65,13 +65,13 @@ class KindObserver:
         if isinstance(found, owner_marker.OwnerMarker):
             metadata = target.metadata
             if metadata is not None and not metadata.made and metadata.owner == found.owner:
-                return target.as_broken(found.owner, "its creation was interrupted")
+                return target.as_broken(found.owner, "its creation did not finish")
             return Observed(target.key, found.owner, found.fingerprint, Phase.RUNNING, id=found.id)
         if target.was_created and target.metadata is not None and target.metadata.id == found:
             return target.observation(
                 target.metadata.owner, Phase.RUNNING, "its ConfigMap forge-owner is missing"
             )
-        return target.as_broken(self._network_owner(), "its creation was interrupted")
+        return target.as_broken(self._network_owner(), "its creation did not finish")
 
     def _marker(self, api: ClusterApi) -> owner_marker.OwnerMarker | str | None:
         return owner_marker.read(api, _MARKER_TIMEOUT_S) or owner_marker.uid(api)
@@ -90,7 +90,7 @@ class KindObserver:
             return self.target.observation(owner, Phase.RUNNING, "it was not created by this environment")
         if self.target.was_created:
             return self.target.as_stopped(owner, "its kubeconfig is missing")
-        return self.target.as_broken(owner, "its creation was interrupted")
+        return self.target.as_broken(owner, "its creation did not finish")
 
     def _network_owner(self) -> Owner | None:
         """Return the Forge environment that owns the container network of the cluster's nodes, or None.

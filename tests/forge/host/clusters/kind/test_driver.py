@@ -195,8 +195,10 @@ class TestKindClusters(ClustersContract):
         found = look(wanted)[EAST]
         assert (found.owner, found.phase) == (owner, Phase.BROKEN)
         assert found.fingerprint == FINGERPRINT
-        assert found.detail == "its creation was interrupted"
+        assert found.detail == "its creation did not finish"
+        (left,) = (tmp_path / "state/clusters/east").glob("kind-*")
         identity = create(wanted)
+        assert not left.exists()
         assert look(wanted)[EAST].id == identity
 
     @pytest.mark.long
