@@ -179,6 +179,64 @@ def test_after_an_engine_restart_the_lab_answers_as_soon_as_up_returns(lab: Two)
     assert planned(lab) == []
 
 
+def expose(lab: Two, cluster: str, count: int) -> None:
+    """Give the cluster's echo server *count* further LoadBalancer Services, and wait for their addresses."""
+    spec = {"type": "LoadBalancer", "selector": {"app": "echo"}, "ports": [{"port": 8080}]}
+    names = ({"name": f"extra-{number}", "labels": {"extra": "yes"}} for number in range(count))
+    file = lab.forge.folder / "extra.yaml"
+    file.write_text(
+        "---\n".join(
+            yaml.safe_dump({"apiVersion": "v1", "kind": "Service", "metadata": one, "spec": spec})
+            for one in names
+        )
+    )
+    kubectl(lab, cluster, "apply", "-f", str(file))
+    kubectl(lab, cluster, "wait", "-f", str(file), "--for=jsonpath={.status.loadBalancer.ingress[0].ip}")
+
+
+def kubectl(lab: Two, cluster: str, *args: str) -> str:
+    return lab.forge("cluster", "kubectl", cluster, "--", "-n", "echo", *args).stdout
+
+
+def balancers(lab: Two) -> dict[tuple[str, str], str]:
+    found = lab.forge.data("status")["loadBalancers"]
+    return {(one["cluster"], one["name"]): one["addresses"][0] for one in found}
+
+
+ASK_EACH = """
+import sys, urllib.request
+direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+for address in sys.argv[1:]:
+    print(direct.open(f"http://{address}:8080/alive", timeout=20).read().decode())
+"""
+
+
+def test_each_load_balancer_is_reached_after_a_doubled_pool_and_an_engine_restart(lab: Two) -> None:
+    first = balancers(lab)
+    (door,) = (one for one in lab.engine.containers() if one.name.endswith("-door"))
+    two_clusters.replaced(lab.forge.folder / "forge.yaml", "poolSize: 8", "poolSize: 16")
+    assert sorted(planned(lab)) == ["update balancer/east", "update balancer/west"]
+    lab.forge("up")
+    for cluster in two_clusters.CLUSTERS:
+        expose(lab, cluster, 8)  # with `echo`, that is one more than the first range holds
+    grown = balancers(lab)
+    assert first.items() <= grown.items()
+    assert len(set(grown.values())) == 18
+
+    restart_engine(lab)
+    lab.forge("up")
+    assert balancers(lab) == grown
+    assert lab.engine.container(door.name).id == door.id
+    for cluster, other in (("east", "west"), ("west", "east")):
+        addresses = [address for (owner, _), address in grown.items() if owner == cluster]
+        ask = ("python3", "-c", ASK_EACH, *addresses)
+        assert lab.engine.exec(door.name, ask).text.split() == [cluster] * 9
+        assert kubectl(lab, other, "exec", "deployment/echo", "--", *ask).split() == [cluster] * 9
+    assert (said(lab.port), planned(lab)) == (WHOLE, [])
+    for cluster in two_clusters.CLUSTERS:
+        kubectl(lab, cluster, "delete", "services", "--selector=extra")
+
+
 def test_up_restores_a_faulted_workload(lab: Two) -> None:
     lab.forge("fault", "stop", "east/echo/deployment/echo")
     lab.forge("up")
