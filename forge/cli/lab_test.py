@@ -119,10 +119,15 @@ class LabTest:
 
     def _require_current_code(self, began: float) -> str:
         if isinstance(self.command, OneOff):
-            needed = one_offs.needed_services(self.lab, self.command.service)
-            return require_current_code(self.lab, began, ignores_edits=self.ignores_edits, only=needed)
+            lab = self._lab_with(self.command.service)
+            needed = one_offs.needed_services(lab, self.command.service)
+            return require_current_code(lab, began, ignores_edits=self.ignores_edits, only=needed)
         scripts = scripts_of(shlex.join(self.command), Path.cwd())
         return require_current_code(self.lab, began, ignores_edits=self.ignores_edits, scripts=scripts)
+
+    def _lab_with(self, service: str) -> LocatedLab:
+        """Return the lab, set to load a service and its dependencies even if their Compose profile is off."""
+        return replace(self.lab, named=(service,))
 
     def _up(self, cancel: SignalCancel, *, keep_data: bool = False) -> None:
         options = replace(self.options, wait=True, repeats_one_offs=not keep_data, is_test=True)
@@ -159,10 +164,11 @@ class LabTest:
 
     def _reject_dead_servers(self, test: str) -> None:
         """Raise Unhealthy FG0940 if a server that the test needs has exited without a fault, and is down."""
-        needed = one_offs.needed_services(self.lab, test)
-        lifetimes = self.lab.load().environment.spec.lifetimes
+        lab = self._lab_with(test)
+        needed = one_offs.needed_services(lab, test)
+        lifetimes = lab.load().environment.spec.lifetimes
         dead = {}
-        for name, run in service_runs(self.lab).items():
+        for name, run in service_runs(lab).items():
             will_restart = run.live.phase is Phase.STARTING
             if name in needed and lifetimes[name] is not Lifetime.JOB and run.is_dead and not will_restart:
                 dead[name] = (
