@@ -39,7 +39,9 @@ from forge.threads import IMPORT_LOCK
 _TAKES_PORTS = (Verb.CREATE, Verb.START, Verb.REPLACE)
 
 
-def plan(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = DEFAULTS) -> PreparedPlan:
+def plan(
+    lab: LocatedLab, note: Callable[[str], None], request: RunOptions = DEFAULTS, command: str = UP
+) -> PreparedPlan:
     """Compute what `up` would do, without locking or changing anything."""
     state = lab.store.read()
     if state is not None and state.suspension is not None:
@@ -47,7 +49,8 @@ def plan(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = DEF
     if state is None and request.is_test:
         state = lab.store.read_or_new(_lock_name(lab))
     if state is not None:
-        state = volumes_for_tests.marked(lab, state, is_test=request.is_test, is_whole_up=not request.only)
+        is_up = command == UP_SERVICES or not request.only
+        state = volumes_for_tests.marked(lab, state, is_test=request.is_test, is_up=is_up)
     prepared = _prepare_command(lab, state, note, request)
     policy = _policy(prepared, request, UP)
     missing = _rejection(prepared, note, request, policy)
@@ -186,7 +189,9 @@ def up(
     with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set, if_suspended=is_whole):
         resume_if_suspended(lab, listener.note, cancel, request)
         state = lab.store.read_or_new(name)
-        state = volumes_for_tests.marked(lab, state, is_test=request.is_test, is_whole_up=command == UP)
+        state = volumes_for_tests.marked(
+            lab, state, is_test=request.is_test, is_up=command in (UP, UP_SERVICES)
+        )
         if state.test_suffix is None:
             restore_after_tests(lab.state_dir)
         prepared = _prepare_command(lab, state, listener.note, request, pull=cancel)

@@ -19,14 +19,14 @@ from forge.state.model import State
 from forge.state.tested import is_used_by_tests, was_started_by_tests
 
 
-def marked(lab: LocatedLab, state: State, *, is_test: bool, is_whole_up: bool) -> State:
+def marked(lab: LocatedLab, state: State, *, is_test: bool, is_up: bool) -> State:
     """Return the state with its `test_suffix` set for this command.
 
-    *is_test* says that a test runs the command. The user's own `up` of a lab that tests have left running
-    makes it an ordinary lab again, on the data that `down` kept.
+    *is_test* says that a test runs the command. The user's own `up` or `up SERVICE` of a lab that tests have
+    left running makes it an ordinary lab again, on the data that `down` kept.
     """
     if state.test_suffix is not None:
-        is_users = is_whole_up and not is_test and not is_used_by_tests(lab.state_dir)
+        is_users = is_up and not is_test and not is_used_by_tests(lab.state_dir)
         return _as_ordinary_lab(state) if is_users else state
     is_new = not (state.generation or state.runtime)
     if is_new and (is_test or was_started_by_tests(lab.state_dir)):

@@ -90,10 +90,14 @@ def _show_plan(
     from forge.app.plan_diff import plan_diff
     from forge.app.services import only
     from forge.cli.runner import show_plan
+    from forge.plan.data_safety.deletion_policy import UP_SERVICES
 
     with session(flags) as (lab, console):
-        named = replace(lab, named=tuple(names))
-        prepared = use_case.plan(named, console.note, only(named, request, names) if names else request)
+        if names:
+            named = replace(lab, named=tuple(names))
+            prepared = use_case.plan(named, console.note, only(named, request, names), UP_SERVICES)
+        else:
+            prepared = use_case.plan(lab, console.note, request)
         show_plan(prepared.plan, console, plan_diff(prepared) if diff else None, verbose=verbose)
     return not prepared.plan.is_empty
 
