@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from forge.plan.build_context.build_file import BuildFile
 
 _IGNORE_FILE = ".dockerignore"
+_STATE_MARKER = "fingerprint.key"
+"""A file that the state directory of every lab has from `up` until `down`."""
 _ADDED_DOCKERFILE = ".dockerfile.forge"
 
 
@@ -104,7 +106,16 @@ def _context(
     own = []
     if recipe.state_dir is not None and root in (state_dir := Path(recipe.state_dir).resolve()).parents:
         own.append(str(state_dir.relative_to(root)))
-    return _Context(root, given, without_state(given, copied, own))
+    others = _state_folders(root, without_state(given, (), own))
+    return _Context(root, given, without_state(given, copied, [*own, *others]))
+
+
+def _state_folders(context: Path, ignore_file: str) -> Iterator[str]:
+    """Yield the folders of a context that are some lab's `--state-dir`, unless the ignore file has them."""
+    for path in _paths(context, ignore_file):
+        folder, _, name = path.rpartition("/")
+        if folder and name == _STATE_MARKER and (context / folder / ".gitignore").exists():
+            yield folder
 
 
 def _reject_copied_state(reference: str, recipe: BuildRecipe, parsed: BuildFile, builder: Builder) -> None:

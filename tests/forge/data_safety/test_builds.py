@@ -9,6 +9,7 @@ import pytest
 from forge.errors import OperationFailed
 from forge.host.images.build import build_image
 from forge.plan.resources import BuildRecipe, ImageResource
+from forge.state import store
 from tests.kind import fetch
 
 pytestmark = pytest.mark.docker
@@ -16,6 +17,7 @@ pytestmark = pytest.mark.docker
 IMAGE = "praxis.test/state-in-builds:dev"
 CA, KEY, ENV = ".forge/certs/ca.crt", ".forge/certs/ca.key", ".env"
 FILES = (CA, KEY, ENV, "app.json", ".forge/state.json", "other/.forge/secrets.json", "my[state]/key.json")
+FILES += ("ci-state/.gitignore", f"ci-state/{store.KEY}", "ci-state/state.json")
 ALL = "COPY . /"
 
 # The Dockerfile's instructions, the ignore file, and which of FILES the image gets.
@@ -113,5 +115,5 @@ def test_an_additional_context_stops_a_build_only_if_it_copies_the_state(engine,
     for source in (".", "other", "*", ".forge"):
         with pytest.raises(OperationFailed, match="keep a lab's keys out"):
             copy(source)
-    (project / ".dockerignore").write_text("**/.forge\nmy*")
+    (project / ".dockerignore").write_text("**/.forge\nmy*\nci-state")
     assert copy(".").intersection(FILES) == {ENV, "app.json"}
