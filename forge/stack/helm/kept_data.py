@@ -17,6 +17,7 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.stack.helm.history import hook_objects, ordinary_objects, record_of
 from forge.stack.helm.passwords import is_secret, secret_data
+from forge.stack.objects.handover import release_of
 from forge.stack.objects.other_labs import revisions
 from forge.stack.task import StepTask
 
@@ -37,7 +38,7 @@ def reject_loss_of_hook_data(task: StepTask, release: HelmRelease, wanted: Objec
             "FG0768",
             f"helm release {release.namespace}/{release.name} must be installed again, which may delete data",
             why=f"helm deletes and creates a hook's objects each time: {_listed(holding)}",
-            hint=_discard_advice(holding, task.cluster),
+            hint=discard_advice(holding, task.cluster),
         )
 
 
@@ -65,7 +66,7 @@ def reject_new_passwords(
     if not hooks and not generated:
         return
     claims = claims_among(storage)
-    ways = [_discard_advice(storage, task.cluster)]
+    ways = [discard_advice(storage, task.cluster)]
     upgraded = render_upgrade()
     is_upgrade_safe = upgraded is not None and _keeps_secrets(upgraded, hooks, generated, task.kube)
     if not hooks or (upgraded is not None and not is_upgrade_safe):
@@ -117,6 +118,32 @@ def storage_among(manifests: Mapping[ObjectRef, Object], kube: Kube) -> list[Obj
         if own and ref.kind != _CLAIM and kube.get(*ref.address) is not None:
             users.append(ref)
     return list(dict.fromkeys([*users, *claims]))
+
+
+def has_left_claims(manifests: Mapping[ObjectRef, Object], kube: Kube) -> bool:
+    """Whether an earlier installation of these objects has left a volume claim that they would use again.
+
+    Kubernetes keeps the claims of a deleted StatefulSet, which have the labels of its selector. helm keeps
+    those with `helm.sh/resource-policy: keep`. A claim that someone has prepared does not count.
+    """
+    for ref, manifest in manifests.items():
+        if ref.kind == _CLAIM:
+            live = kube.get(*ref.address)
+            if live is not None and release_of(live) is not None:
+                return True
+        elif ref.kind == "StatefulSet" and kube.get(*ref.address) is None:
+            labels = _field(manifest, "spec", "selector", "matchLabels")
+            if isinstance(labels, dict) and _has_claim_with(labels, ref, manifest, kube):
+                return True
+    return False
+
+
+def _has_claim_with(labels: Object, ref: ObjectRef, manifest: Object, kube: Kube) -> bool:
+    for claim in claims_among(storage_among({ref: manifest}, kube)):
+        found = _field(kube.get(*claim.address), "metadata", "labels")
+        if isinstance(found, dict) and labels.items() <= found.items():
+            return True
+    return False
 
 
 def claims_among(storage: Sequence[ObjectRef]) -> Sequence[ObjectRef]:
@@ -191,7 +218,7 @@ def _keeps_secrets(
     return True
 
 
-def _discard_advice(refs: Sequence[ObjectRef], cluster: str) -> str:
+def discard_advice(refs: Sequence[ObjectRef], cluster: str) -> str:
     commands = []
     for namespace in dict.fromkeys(ref.namespace for ref in refs):
         names = [f"{ref.kind.lower()}/{ref.name}" for ref in refs if ref.namespace == namespace]

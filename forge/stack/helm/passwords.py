@@ -1,4 +1,4 @@
-"""Stop a helm upgrade that would generate a Secret anew while its release has a volume claim.
+"""Stop helm before it generates a Secret anew while its release has a volume claim.
 
 Many charts generate a password each time that they are rendered. A database that has set up its volume keeps
 the first one, and then refuses its clients.
@@ -38,19 +38,22 @@ def regenerated_keys(
     render_again: Callable[[], Iterable[Object]],
     kube: Kube,
     may_change: Collection[str],
+    earlier: Iterable[Object] = (),
 ) -> dict[ObjectRef, list[str]]:
-    """Return, for each existing Secret, the keys whose value helm would replace with a generated one.
+    """Return, for each Secret, the keys whose earlier value helm would replace with a generated one.
 
     A value is generated if it differs between *manifests* and a second rendering. Certificates and their
-    private keys are left out, and so are the keys in *may_change*, written as KEY or SECRET/KEY.
+    private keys are left out, and so are the keys in *may_change*, written as KEY or SECRET/KEY. A key
+    that the cluster lacks counts only if the manifests in *earlier* have it, since it may be a new one.
     """
-    first = secret_data(manifests)
+    first, known = secret_data(manifests), secret_data(earlier)
     changing = []
     for ref, data in first.items():
         present = _present_data(ref, kube)
         for key, value in data.items():
             is_allowed = key in may_change or f"{ref.name}/{key}" in may_change
-            if key in present and value != present[key] and not is_allowed:
+            is_replaced = value != present[key] if key in present else key in known.get(ref, ())
+            if is_replaced and not is_allowed:
                 changing.append((ref, key))
     if not changing:
         return {}
@@ -102,24 +105,30 @@ def rejection(
     generated: Mapping[ObjectRef, list[str]],
     claims: Iterable[ObjectRef],
     values: str,
+    discard: str,
 ) -> UsageError:
     """Return the error FG0880, which names the *generated* keys and the ways to go on.
 
     Args:
         what: What was left undone, such as `helm release db/db was not upgraded`.
         values: Where the user sets the chart's values.
+        discard: How to delete the data. It is advised if the old value is gone.
     """
     listed = "; ".join(f"{', '.join(keys)} in {ref}" for ref, keys in generated.items())
     ref, (key, *_) = next(iter(generated.items()))
     template = f"""'go-template={{{{index .data "{key}" | base64decode}}}}'"""
     kubectl = f"praxis-forge cluster kubectl {task.cluster} --"
     show = f"{kubectl} get secret {ref.name} -n {ref.namespace} -o {template}"
+    if key in _present_data(ref, task.kube):
+        pin = f"pin it: give the chart the present value, which `{show}` prints, in {values}"
+    else:
+        pin = f"the old value is gone: {discard}; if you know it, give it to the chart in {values}"
     return UsageError(
         "FG0880",
         f"{what}, to keep its data readable",
         why=f"the chart would generate {listed} anew, "
         f"while {', '.join(map(str, claims))} may still need the old value",
-        hint=f"pin it: give the chart the present value, which `{show}` prints, in {values}; "
+        hint=f"{pin}; "
         f"if it may always change, add `mayRegenerate: [{key}]` to the step; "
         f"to replace it once, run `{task.context.deletions.up_command} {FLAG}`",
     )

@@ -9,6 +9,7 @@ from functools import partial
 from forge import delete
 from forge.errors import OperationFailed
 from forge.plan.data_safety.ownership import ENVIRONMENT, ENVIRONMENT_ID
+from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.plan.reports.run import VERBOSE_ONLY
@@ -18,7 +19,7 @@ from forge.stack.helm import kept_data, passwords, reinstall
 from forge.stack.helm.chart import ChartOptions, chart_arguments, render
 from forge.stack.helm.client import HelmClient
 from forge.stack.helm.handover import ReleaseObjects, reset_adopted, take_into_chart
-from forge.stack.helm.history import failed_attempts, hook_objects, is_undeployed, ordinary_objects
+from forge.stack.helm.history import failed_attempts, hook_objects, is_undeployed, ordinary_objects, record_of
 from forge.stack.helm.watch import ReleaseWatch
 from forge.stack.helm.webhooks import (
     KEEP_HISTORY,
@@ -73,7 +74,7 @@ def upgrade(
     once after handing existing objects to the release, after resetting objects that helm could not patch,
     with `--force-conflicts`, and after deleting a StatefulSet's broken old pods. Raises OperationFailed
     FG0740 if helm still fails, or FG0768 if a second installation would lose data, and UsageError FG0880
-    if an upgrade would replace a password that is not among the keys in *may_regenerate*.
+    if helm would replace a password that is not among the keys in *may_regenerate*.
     """
     release = client.release
     arguments, owner = chart_arguments(options, release, task.sources), task.context.owner
@@ -139,36 +140,58 @@ def _check_passwords(
     dry_run: Callable[[], CommandResult],
     may_regenerate: Collection[str],
 ) -> CommandResult | None:
-    """Return None if an upgrade may run, or else the result that takes its place.
+    """Return None if helm may install or upgrade the release, or else the result that takes its place.
 
     That is a failed dry run. It is a successful one if the upgrade would replace a password, and is skipped
     because nothing in its stack has changed. Raises UsageError FG0880 if something has.
     """
+    history = revisions(release, task.kube)
     storage = kept_data.storage_of(release, task.kube)
-    if not storage:
+    may_have_data = bool(storage) if history else _has_claims(release.namespace, task.kube)
+    if not may_have_data:
         return None
     preview = dry_run()
     if preview.exit_code:
-        return preview
+        return preview if history else None
 
     def manifests(result: CommandResult) -> list[Object]:
         if result.exit_code:
             raise _helm_failed(task, release, result)
         record = reinstall.dry_run_record(result)
-        return [*hook_objects(record, "upgrade"), *ordinary_objects(record)]
+        return [*hook_objects(record, "upgrade" if history else "install"), *ordinary_objects(record)]
 
+    wanted = {ObjectRef.of(one): one for one in manifests(preview)}
+    earlier: list[Object] = []
+    if history:
+        earlier += ordinary_objects(record_of(history[0]))
+    else:
+        storage = kept_data.storage_among(wanted, task.kube)
+        if not storage:
+            return None
+        if kept_data.has_left_claims(wanted, task.kube):
+            earlier += wanted.values()
     generated = passwords.regenerated_keys(
-        manifests(preview), lambda: manifests(dry_run()), task.kube, may_regenerate
+        wanted.values(), lambda: manifests(dry_run()), task.kube, may_regenerate, earlier
     )
     if not generated:
         return None
-    if task.context.is_untouched():
+    if history and task.context.is_untouched():
         task.context.progress(f"release {release.name} is unchanged, and an upgrade would replace its Secret")
         return preview
     if task.context.deletions.has_consent(Key.parse(task.key)):
         return None
-    what = f"helm release {release.namespace}/{release.name} was not upgraded"
-    raise passwords.rejection(task, what, generated, kept_data.claims_among(storage), "the step's `values`")
+    what = f"helm release {release.namespace}/{release.name} was not {'upgraded' if history else 'installed'}"
+    claims, discard = kept_data.claims_among(storage), kept_data.discard_advice(storage, task.cluster)
+    raise passwords.rejection(task, what, generated, claims, "the step's `values`", discard)
+
+
+def _has_claims(namespace: str, kube: Kube) -> bool:
+    try:
+        return bool(kube.find("persistentvolumeclaims", namespace))
+    except OperationFailed as error:
+        if error.code != FORBIDDEN:
+            raise
+        return False
 
 
 def _run_with_repairs(

@@ -86,7 +86,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
     may_regenerate: tuple[NonBlank, ...] = Field(
         default=(),
         exclude_if=not_,
-        description="Keys of the chart's Secrets, as KEY or SECRET/KEY, that an upgrade may generate anew "
+        description="Keys of the chart's Secrets, as KEY or SECRET/KEY, that helm may generate anew "
         "although the release has a volume claim.",
     )
 

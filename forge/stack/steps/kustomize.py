@@ -77,8 +77,14 @@ class KustomizeStep(ManifestFilesStep):
             return [task.view.namespaces.manifest(one.object) for one in built]
 
         manifests = {ObjectRef.of(one): one for one in placed(documents)}
+        has_secrets = any(map(passwords.is_secret, manifests.values()))
+        is_reinstalled = has_secrets and kept_data.has_left_claims(manifests, task.kube)
         generated = passwords.regenerated_keys(
-            manifests.values(), lambda: placed(self.documents(task.sources)), task.kube, self.may_regenerate
+            manifests.values(),
+            lambda: placed(self.documents(task.sources)),
+            task.kube,
+            self.may_regenerate,
+            manifests.values() if is_reinstalled else (),
         )
         storage = kept_data.storage_among(manifests, task.kube) if generated else []
         if storage and task.context.is_untouched():
@@ -87,7 +93,10 @@ class KustomizeStep(ManifestFilesStep):
             return StepResult(tuple(ref for ref in task.context.previous if ref.identity in built))
         if storage and not task.context.deletions.has_consent(Key.parse(task.key)):
             what, claims = f"{task.name} was not applied", kept_data.claims_among(storage)
-            raise passwords.rejection(task, what, generated, claims, "its `valuesInline` or `valuesFile`")
+            discard = kept_data.discard_advice(storage, task.cluster)
+            raise passwords.rejection(
+                task, what, generated, claims, "its `valuesInline` or `valuesFile`", discard
+            )
         return super().apply(task, documents)
 
     def _flags(self, sources: StepSources) -> list[str]:

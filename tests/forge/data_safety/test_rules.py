@@ -24,6 +24,7 @@ from tests.forge.data_safety.rule_steps import (
     run,
     stops,
 )
+from tests.forge.kit.compose import compose_environ
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.kind import fetch
 from tests.kit.images import import_tree, python_tree
@@ -83,6 +84,31 @@ def migrated(server="sleep 600 & wait", test="true"):
     return file("schema/1.sql", "one"), file("shared/.keep", ""), lab(services=services), UP
 
 
+def composed(server="sleep 600 & wait", test="true"):
+    """The lab of `migrated` as a Compose file, in which `tests` and the job have a profile."""
+
+    def service(script, **fields):
+        return {"image": IMAGE, "command": ["sh", "-c", f'trap "exit 0" TERM; {script}'], **fields}
+
+    needs = {
+        "db": {"condition": "service_started"},
+        "migrate": {"condition": "service_completed_successfully"},
+    }
+    services = {
+        "db": service(server, volumes=["./shared:/shared"]),
+        "migrate": service("true", profiles=["test"], volumes=["./app:/app"]),
+        "tests": service(test, profiles=["test"], depends_on=needs, volumes=["./shared:/shared"]),
+    }
+    head = {"apiVersion": "forge.praxis.dev/v1alpha1", "kind": "Environment", "metadata": {"name": "NAME"}}
+    return (
+        file("app/migrations/1.py", "one"),
+        file("shared/.keep", ""),
+        file("compose.yaml", {"services": services}),
+        file("forge.yaml", head | {"include": ["compose.yaml"]}),
+        UP,
+    )
+
+
 def stack(*steps, other=(), **cluster):
     """A lab whose cluster `dev` runs the stack `first`, with the steps in *other*, and then `app`."""
     stacks = {"first": {"steps": [*other, setting("first")]}, "app": {"steps": [*steps]}}
@@ -139,6 +165,9 @@ def chart(data, *, with_claim=True, folder="chart"):
 NAMESPACE = file("ns.json", {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "NAME"}})
 MANIFEST = {"type": "manifest", "path": "ns.json"}
 RANDOM = "  pw: {{ .Values.pw | default (randAlphaNum 16) | quote }}\n"
+KEPT = (
+    '  old: {{ dig "data" "old" "" (lookup "v1" "Secret" "NAME" "db") | b64dec | default (randAlpha 9) }}\n'
+)
 CERTIFICATE = '  {{ $ca := genCA "ca" 1 }}\n  crt: {{ quote $ca.Cert }}\n  key: {{ quote $ca.Key }}\n'
 LONE_KEY = '  key: {{ genPrivateKey "ecdsa" | quote }}\n'
 STATEFUL_SET = {
@@ -179,9 +208,11 @@ def on_auto(world):
     world.forge.env["FORGE_RUNTIME"] = ""
 
 
-def create_claim(name):
+def create_claim(name, **labels):
     def step(world):
-        file("by-hand.json", claim(name))(world)
+        manifest = claim(name)
+        manifest["metadata"]["labels"] = labels
+        file("by-hand.json", manifest)(world)
         world.kubectl(f"create -f {world.forge.folder}/by-hand.json")
 
     return step
@@ -260,6 +291,11 @@ ON_EMBEDDED = {
         db(), run("test --keep -- true"), DOWN, NO_STATE, run("test --keep -- true"), UP, PUT_ROW, DOWN, UP, HAS_ROW,
     ),
     "up moves a lab that tests left to the kept data": BACK_TO_KEPT_DATA,
+    "so does up SERVICE, but not a restart": (
+        db(), UP, PUT_ROW, DOWN, run("test --keep -- true"), run("service restart db"), IS_EMPTY,
+        run("up db --dry-run", says="replace"), run("up db"), HAS_ROW, in_db("echo later >$DATA/row"), DOWN,
+        UP, in_db("cat $DATA/row", "later"), run("down -v"), NO_STATE,
+    ),
     "a job that fails on kept data names down -v": (
         db(job="[ ! -e $DATA/made ] && touch $DATA/made"), UP, DOWN,
         stops("up", "down -v`", code=6), stops("up", "down -v`", code=6), follow("down -v"), UP,
@@ -302,6 +338,15 @@ ON_EMBEDDED = {
 }
 ON_DOCKER = {
     "status judges containers whose state is lost, but no kept volume": LOST_STATE,
+    "a test service with a Compose profile stops on a new migration": (
+        *composed(), run("test --service tests"), file("app/views.py", "#"), run("test --service tests"),
+        file("app/migrations/2.py", "two"), stops("test --service tests", "FG0945", "migrations/2.py", code=6),
+        run("service start migrate"), run("test --service tests"),
+    ),
+    "and fails if its server has died": (
+        *composed(server="until [ -e /shared/die ]; do sleep 0.05; done; exit 3", test=": >/shared/die; sleep 2"),
+        stops("test --service tests", "FG0940", "service/db exited with 3", code=6),
+    ),
     "a container's own files need no flag": (
         db(), UP, in_db("echo rows >/own"), db(env={"A": "b"}), UP, in_db("[ ! -e /own ]"),
     ),
@@ -355,6 +400,23 @@ ON_A_CLUSTER = {
     "nothing counts without a claim": (
         *chart(RANDOM, with_claim=False), existing(helm()), UP, existing(helm(values={"a": 1})), UP,
     ),
+    "a claim that down has left gets no new password": (
+        *chart(RANDOM, with_claim=False), file("chart/templates/set.yaml", STATEFUL_SET), existing(helm()), UP,
+        create_claim("rows-db-0", app="db"), DOWN, stops("up", "FG0880", "was not installed", "rows-db-0"),
+        exists("secret", "db", False), follow("delete persistentvolumeclaim"), UP,
+        create_claim("rows-db-0", app="db"), DOWN, existing(helm(values={"pw": "pinned"})), UP,
+    ),
+    "nor does one whose Secret is gone, but a new key and a prepared claim need no flag": (
+        kubectl("create namespace NAME"), create_claim("rows-db-0"), *chart(KEPT, with_claim=False),
+        file("chart/templates/set.yaml", STATEFUL_SET), existing(helm()), UP,
+        *chart(KEPT + RANDOM, with_claim=False), UP, kubectl("delete secret db -n NAME"),
+        stops("up", "FG0880", "old value is gone"), follow("--delete-data"), exists("secret", "db"),
+    ),
+    "nor does a claim that a kustomization has left": (
+        with_helm_3, kubectl("create namespace NAME"), *chart(RANDOM, with_claim=False, folder="base/charts/chart"),
+        file("base/charts/chart/templates/set.yaml", STATEFUL_SET), kustomization(a=1), existing(kustomize()), UP,
+        create_claim("rows-db-0", app="db"), DOWN, stops("up", "FG0880"), follow("delete persistentvolumeclaim"), UP,
+    ),
     "kustomize does not replace a password either": (
         with_helm_3, NAMESPACE, *chart(RANDOM, folder="base/charts/chart"), kustomization(a=1), existing(MANIFEST, kustomize()), UP, password(), UP, run("status"),
         existing(MANIFEST, kustomize(), other=[setting("other")]), UP, run("stop"), UP, run("status"),
@@ -402,6 +464,7 @@ def world(request, tmp_path):
         if engine.image_id(IMAGE) is None:
             import_tree(engine, IMAGE, python_tree())
         env = {"FORGE_RUNTIME": "docker", "DOCKER_HOST": f"unix://{engine.socket_path}"}
+        env |= compose_environ(tmp_path / "client")
     elif request.param == "cluster":
         cluster = request.getfixturevalue("control_plane")
         env |= cluster.env
