@@ -281,7 +281,7 @@ def test_diff_does_not_reject_a_field_that_the_same_edit_adds_to_a_crd(lab):
 DIFF = r"""step/east/app/01-manifest
   ~ ConfigMap NS/b
       - data.gone: "x"
-      ~ data.url: "***" -> "***"
+      ~ data.url: (changed)
       ~ data.v: "one" -> "two"
   + ConfigMap NS/d (the API server rejects it; .typo: field not declared)
       + data.v: "x"

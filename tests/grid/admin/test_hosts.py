@@ -122,7 +122,8 @@ def test_a_machine_has_the_resources_and_filters_of_the_chart():
     admin(f"{options} --host 10.0.0.1")
     admin(f"{options} --dir cluster")
     trust = yaml.safe_load((SITES / "grid.yaml").read_text())["trust"]
-    chart = render(Path("cluster"), "east", {"trust": trust})
+    with_usage_file = {"replicas": 1, "persistence": {"enabled": True}}
+    chart = render(Path("cluster"), "east", {"trust": trust, "provider": with_usage_file})
     for document in read_declared(SITES / "east", "grid-system").documents.values():
         if document["kind"] != "Secret":
             document["spec"].pop("gatewayEndpoint", None)  # the Service's address
