@@ -60,7 +60,10 @@ def _endpoint(text: str) -> tuple[str, int]:
     digits, _, port = text.partition(":")
     # The kernel prints each 32-bit word of an address as a number in its own byte order.
     words = [int(digits[at : at + 8], 16) for at in range(0, len(digits), 8)]
-    address = ip_address(struct.pack(f"={len(words)}I", *words))
-    if isinstance(address, IPv6Address) and address.ipv4_mapped:
-        address = address.ipv4_mapped
-    return str(address), int(port, 16)
+    return address_text(struct.pack(f"={len(words)}I", *words)), int(port, 16)
+
+
+def address_text(packed: bytes) -> str:
+    """Format the 4 or 16 bytes of an address. An IPv4-mapped address is given as IPv4."""
+    address = ip_address(packed)
+    return str((isinstance(address, IPv6Address) and address.ipv4_mapped) or address)

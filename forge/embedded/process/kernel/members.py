@@ -56,11 +56,18 @@ def find(leader: int, ticks: int) -> list[int]:
     descendants. *ticks* is the leader's start time. Parents come first.
     """
     roots = [leader] if procfs.start_ticks(leader) == ticks else []
-    tag = b" %d " % _tag(leader, ticks)
-    for name in procfs.names_in("/proc"):
-        if name.isdigit() and tag in procfs.read(f"/proc/{name}/limits"):
-            roots.append(int(name))
+    tag = _tag(leader, ticks)
+    roots += [pid for pid in procfs.all_pids() if _has_tag(pid, tag)]
     return [pid for pid in procfs.with_descendants(roots) if not procfs.is_zombie(pid)]
+
+
+def _has_tag(pid: int, tag: int) -> bool:
+    try:
+        return resource.prlimit(pid, _RLIMIT_LOCKS)[0] == tag
+    except ProcessLookupError:
+        return False
+    except PermissionError:  # another user's limits are only in /proc, which takes 20 times as long
+        return b" %d " % tag in procfs.read(f"/proc/{pid}/limits")
 
 
 def freeze(leader: int, ticks: int) -> None:

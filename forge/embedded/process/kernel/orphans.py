@@ -37,9 +37,19 @@ def reap() -> None:
 
     This does nothing in a process that has not called `adopt`, because all its children are someone's own.
     """
-    if not _has_adopted.is_set():
-        return
-    awaited = {child.pid for child in _started if child.returncode is None}
-    for pid in set(procfs.children(os.getpid())) - awaited:
+    for pid in _adopted() if _has_adopted.is_set() else ():
         with contextlib.suppress(ChildProcessError):
             os.waitpid(pid, os.WNOHANG)
+
+
+def kill(marker: str) -> set[int]:
+    """Send SIGKILL to what an ended process has left behind with its PRAXIS_FORGE_ID, and return the PIDs.
+
+    After `adopt`, those are among the orphans, so the machine's other processes need no look.
+    """
+    left = procfs.with_descendants(_adopted()) if _has_adopted.is_set() else procfs.find_by_marker(marker)
+    return procfs.kill_marked(left, marker)
+
+
+def _adopted() -> set[int]:
+    return set(procfs.children(os.getpid())) - {child.pid for child in _started if child.returncode is None}

@@ -119,24 +119,24 @@ def is_alive(who: ProcessIdentity) -> bool:
     return who.boot == boot_id() and start_ticks(who.pid) == who.ticks and not is_zombie(who.pid)
 
 
+def all_pids() -> list[int]:
+    return [int(name) for name in names_in("/proc") if name.isdigit()]
+
+
 def find_by_marker(prefix: str) -> Iterator[int]:
     """Yield the PIDs of other processes whose PRAXIS_FORGE_ID starts with *prefix*.
 
     Processes whose environment is unreadable are skipped.
     """
-    wanted = f"{MARKER}={prefix}".encode()
-    for entry in _PROC.iterdir():
-        if entry.name.isdigit() and int(entry.name) != os.getpid() and _has_marker(entry / "environ", wanted):
-            yield int(entry.name)
+    return (pid for pid in all_pids() if pid != os.getpid() and _has_marker(pid, prefix))
 
 
-def kill_once(prefix: str, known: Collection[ProcessIdentity] = ()) -> set[int]:
-    """Send SIGKILL to processes whose PRAXIS_FORGE_ID starts with *prefix*, and to *known* ones.
+def kill_marked(pids: Iterable[int], prefix: str) -> set[int]:
+    """Send SIGKILL to those of *pids* whose PRAXIS_FORGE_ID starts with *prefix*.
 
     Returns their PIDs without waiting for them to exit.
     """
-    found = {pid for pid in find_by_marker(prefix) if _kill(pid, prefix)}
-    return found | {who.pid for who in known if is_alive(who) and _kill_known(who)}
+    return {pid for pid in list(pids) if _kill(pid, prefix)}
 
 
 def kill_all(prefix: str, known: Collection[ProcessIdentity] = ()) -> int:
@@ -147,7 +147,8 @@ def kill_all(prefix: str, known: Collection[ProcessIdentity] = ()) -> int:
     deadline = time.monotonic() + _KILL_TIMEOUT_S
     killed: set[int] = set()
     while True:
-        found = kill_once(prefix, known)
+        found = kill_marked(find_by_marker(prefix), prefix)
+        found |= {who.pid for who in known if is_alive(who) and _kill_known(who)}
         killed |= found
         if not found or time.monotonic() > deadline:
             return len(killed)
@@ -160,7 +161,7 @@ def _kill(pid: int, prefix: str) -> bool:
     Opening the pidfd before the check guards against PID reuse.
     """
     with _handle(pid) as fd:
-        if fd is None or not _has_marker(_PROC / str(pid) / "environ", f"{MARKER}={prefix}".encode()):
+        if fd is None or not _has_marker(pid, prefix):
             return False
         return _signal(fd)
 
@@ -191,11 +192,8 @@ def _signal(fd: int) -> bool:
     return True
 
 
-def _has_marker(environ: Path, wanted: bytes) -> bool:
-    try:
-        return any(item.startswith(wanted) for item in environ.read_bytes().split(b"\0"))
-    except OSError:
-        return False
+def _has_marker(pid: int, prefix: str) -> bool:
+    return f"\0{MARKER}={prefix}".encode() in b"\0" + read(f"/proc/{pid}/environ")
 
 
 def names_in(folder: str | int) -> list[str]:

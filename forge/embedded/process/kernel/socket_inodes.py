@@ -11,11 +11,13 @@ import os
 import socket
 import struct
 import sys
+from collections.abc import Iterator
 from ipaddress import ip_address
+from itertools import chain
 from pathlib import Path
 
 from forge.embedded.process.kernel import procfs
-from forge.socket_tables import LISTENING, TIME_WAIT, TcpSocket, parse_tables
+from forge.socket_tables import LISTENING, TIME_WAIT, TcpSocket, address_text, parse_tables
 
 Address = tuple[str, int]
 Tables = dict[str, list[str]]
@@ -23,10 +25,13 @@ Tables = dict[str, list[str]]
 _ANY = "0.0.0.0"  # noqa: S104 - compared, not bound
 _WILDCARDS = (_ANY, "::")
 _LOCAL, _REMOTE, _INODE = 1, 2, 9
-_NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST = 4, 20, 1
+_NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST, _NLM_F_DUMP = 4, 20, 1, 0x300
 _LOOPBACK_INDEX, _ALL = 1, 0xFFFFFFFF
 _REQUEST = struct.Struct("=IHH8x BB2xI 4s16s16sIII")  # nlmsghdr, inet_diag_req_v2, inet_diag_sockid
 _REPLY = struct.Struct("=4xH10x xB66xI")  # the type of nlmsghdr; the state and inode of inet_diag_msg
+_HEADER = struct.Struct("=IH")  # the length and type of nlmsghdr
+_LISTENER = struct.Struct("=16x 4x2s2x16s44xI")  # the local port, local address and inode of inet_diag_msg
+_DUMP_BYTES = 65536  # the kernel sends at most 32 KiB at a time
 
 
 def find_inodes(protocol: str, client: Address, server: Address, tables: Tables) -> set[int]:
@@ -89,9 +94,33 @@ def has_listener(address: Address) -> bool:
 
 def listening_addresses() -> dict[int, Address]:
     """Return the address of each listening TCP socket, by its inode."""
+    if has_sock_diag("tcp"):
+        return dict(chain(_dump_listeners(socket.AF_INET), _dump_listeners(socket.AF_INET6)))
     # There may be thousands of closed connections, which are not worth parsing.
     lines = [line for line in _table("tcp").splitlines() if f" {LISTENING:02X} " in line]
     return {row.inode: row.local for row in parse_tables("\n".join(lines)) if row.state == LISTENING}
+
+
+def _dump_listeners(family: socket.AddressFamily) -> Iterator[tuple[int, Address]]:
+    request = _REQUEST.pack(
+        *(_REQUEST.size, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST | _NLM_F_DUMP),
+        *(family, socket.IPPROTO_TCP, 1 << LISTENING),
+        *(b"", b"", b"", 0, 0, 0),
+    )
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG) as kernel:
+        kernel.send(request)
+        while True:
+            replies, at = kernel.recv(_DUMP_BYTES), 0
+            while at < len(replies):
+                size, kind = _HEADER.unpack_from(replies, at)
+                if kind != _SOCK_DIAG_BY_FAMILY:  # the end of the list
+                    return
+                port, host, inode = _LISTENER.unpack_from(replies, at)
+                yield (
+                    inode,
+                    (address_text(host[:4] if family == socket.AF_INET else host), int.from_bytes(port)),
+                )
+                at += size
 
 
 def socket_table(protocol: str) -> list[TcpSocket]:

@@ -169,7 +169,7 @@ class SupervisedProcess:
         try:
             async with asyncio.timeout(grace_s + _KILL_TIMEOUT_S):
                 await self._ended.wait()
-                while child.kill_members() or procfs.kill_once(self._marker):  # noqa: ASYNC110 - non-child processes must be polled
+                while child.kill_members() or orphans.kill(self._marker):  # noqa: ASYNC110 - non-child processes must be polled
                     await asyncio.sleep(0.005)
         except TimeoutError as error:
             why = f"process {self.status.pid} is still running {_KILL_TIMEOUT_S:g} s after SIGKILL"
@@ -280,7 +280,7 @@ class SupervisedProcess:
         # another process.
         child.kill_group()
         code = child.collect()
-        procfs.kill_once(self._marker)
+        orphans.kill(self._marker)
         if self._network is not None:
             self._network.detach(self.spec.name)
         self._child = None

@@ -9,7 +9,13 @@ from contextlib import ExitStack
 import pytest
 
 from forge.embedded.process.faults.sessions import OwnedSockets
-from forge.embedded.process.kernel.socket_inodes import find_inodes, has_sock_diag, read_inodes
+from forge.embedded.process.kernel.socket_inodes import (
+    find_inodes,
+    has_sock_diag,
+    listening_addresses,
+    read_inodes,
+    socket_table,
+)
 
 
 def test_two_connections_from_one_port_have_their_own_owners():
@@ -65,3 +71,21 @@ def test_a_listener_is_not_taken_for_a_client_that_has_reset():
             source = client.getsockname()
         with socket.create_server(source):
             assert not OwnedSockets([os.getpid()]).has("tcp", source, listener.getsockname())
+
+
+def test_the_listeners_are_those_of_proc_net():
+    hosts = [(socket.AF_INET, "127.0.0.1"), (socket.AF_INET, "127.0.0.9")] * 200  # more than one reply holds
+    hosts.append((socket.AF_INET6, "::ffff:127.0.0.2"))
+    with ExitStack() as stack:
+        own = set()
+        for family, host in hosts:
+            server = stack.enter_context(socket.socket(family))
+            server.bind((host, 0))
+            server.listen()
+            own.add(os.fstat(server.fileno()).st_ino)
+        client = stack.enter_context(socket.create_connection(("127.0.0.2", server.getsockname()[1])))
+        found = listening_addresses()
+        assert os.fstat(client.fileno()).st_ino not in found
+        assert {inode: found[inode] for inode in own} == {
+            row.inode: row.local for row in socket_table("tcp") if row.inode in own
+        }

@@ -56,7 +56,7 @@ def test_only_marked_processes_in_the_scope_are_killed(
 
 def test_only_the_selected_instance_is_killed(scope: str, started: list[subprocess.Popen[bytes]]) -> None:
     one, two = run(started, f"{scope}/web/1"), run(started, f"{scope}/web/2")
-    assert procfs.kill_once(f"{scope}/web/1") == {one}
+    assert procfs.kill_marked(procfs.all_pids(), f"{scope}/web/1") == {one}
     eventually(lambda: is_gone(one))
     assert not is_gone(two)
 
