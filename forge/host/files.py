@@ -16,7 +16,7 @@ from forge import atomic
 from forge.errors import OperationFailed
 from forge.host.digest_cache import DigestCache
 from forge.plan.build_context.ignore import DockerIgnore
-from forge.plan.interfaces.files import EXECUTABLE
+from forge.plan.interfaces.files import EXECUTABLE, FileTooLarge
 from forge.plan.restarts.editor_files import is_editor_file
 from forge.spec.files import resolve
 
@@ -98,7 +98,13 @@ class LabFiles:
         except OSError as error:
             raise self._unreadable(path, error.strerror or str(error)) from None
         if len(data) > MAX_BYTES:
-            raise self._unreadable(path, f"it is larger than {MAX_BYTES // 2**20} MiB")
+            raise FileTooLarge(
+                "FG0732",
+                f"cannot read {path!r}",
+                why=f"it is larger than {MAX_BYTES // 2**20} MiB",
+                hint="split it into smaller files",
+                changed=False,
+            )
         return data
 
     def digest(self, path: str) -> str:

@@ -13,6 +13,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import StepResource
+from forge.spec.suggestions import nearest
 from forge.stack.expand import expand_resource
 from forge.threads import IMPORT_LOCK
 
@@ -34,6 +35,19 @@ _BUILT_IN_GROUPS = frozenset(
 
 Other groups under k8s.io, such as the Gateway API's, may come from CRDs.
 """
+_UNSERVED_KINDS = frozenset({
+    "APIService", "Binding", "CSIDriver", "CSINode", "CSIStorageCapacity", "CertificateSigningRequest",
+    "ClusterTrustBundle", "ComponentStatus", "ControllerRevision", "CronJob", "DaemonSet", "DeviceClass",
+    "DeviceTaintRule", "Eviction", "FlowSchema", "HorizontalPodAutoscaler", "IPAddress", "Ingress",
+    "IngressClass", "Job", "LimitRange", "MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding",
+    "MutatingWebhookConfiguration", "PersistentVolume", "PersistentVolumeClaim", "PodCertificateRequest",
+    "PodDisruptionBudget", "PodTemplate", "PriorityClass", "PriorityLevelConfiguration",
+    "ReplicationController", "ResourceClaim", "ResourceClaimTemplate", "ResourceQuota", "ResourceSlice",
+    "RuntimeClass", "ServiceCIDR", "StatefulSet", "ValidatingAdmissionPolicy",
+    "ValidatingAdmissionPolicyBinding", "ValidatingWebhookConfiguration", "VolumeAttachment",
+    "VolumeAttributesClass",
+})  # fmt: skip
+"""The kinds that Kubernetes has, and the embedded runtime has not."""
 
 
 def embedded_limit(resource: StepResource, lab: LabAdapters, cancel: Cancel) -> str:
@@ -42,14 +56,20 @@ def embedded_limit(resource: StepResource, lab: LabAdapters, cancel: Cancel) -> 
     with suppress(ForgeError):  # the step reports its own errors
         for rendered in expand_resource(resource):
             missing.update(rendered.step.missing_on_embedded(rendered.sources(resource, lab, cancel)))
+    for name in sorted(missing - _UNSERVED_KINDS):
+        if name.isidentifier() and (meant := nearest(name, _served_kinds() | _UNSERVED_KINDS)):
+            return f'Forge knows no built-in kind "{name}": did you mean "{meant}"?'
     names = ", ".join(sorted(missing))
     return names and f"the embedded runtime has no {names}: use KIND, with --runtime docker"
 
 
 def unserved_kinds(objects: Iterable[Object]) -> set[str]:
+    used = {ObjectRef.of(found).identity[:2] for found in objects}
+    return {kind for group, kind in used if "." not in group or group in _BUILT_IN_GROUPS} - _served_kinds()
+
+
+def _served_kinds() -> set[str]:
     with IMPORT_LOCK:
         from forge.embedded.api.resources import BUILTIN  # other runtimes never load the embedded API
 
-    used = {ObjectRef.of(found).identity[:2] for found in objects}
-    served = {resource.kind for resource in BUILTIN}
-    return {kind for group, kind in used if "." not in group or group in _BUILT_IN_GROUPS} - served
+    return {resource.kind for resource in BUILTIN}

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from forge.errors import OperationFailed
 from forge.plan.facts import RuntimeFacts
-from forge.plan.interfaces.files import Files
+from forge.plan.interfaces.files import Files, FileTooLarge
 from forge.plan.values import Key
 from forge.spec.model import Environment
 from forge.spec.stacks import ForEachStep, Step
@@ -20,8 +20,9 @@ from forge.stack.template import Scope, TemplateFailed, scope
 def lint_steps(spec: Environment, files: Files, among: Collection[Key] | None = None) -> Iterator[str]:
     """Check the local files of the steps in *among*, or of all steps, and yield warnings.
 
-    An invalid manifest raises OperationFailed FG0734 or FG0748. It is only a warning if an earlier step could
-    still rewrite it. Files that are missing or need runtime values are checked when their step runs.
+    An invalid manifest raises OperationFailed FG0732, FG0734 or FG0748. It is only a warning if an earlier
+    step could still rewrite it. Files that are missing or need runtime values are checked when their step
+    runs.
     """
     files, clusters = files.within(spec.spec.root), {cluster.name: cluster for cluster in spec.spec.clusters}
     rewritable = False
@@ -47,6 +48,9 @@ def _expand(step: Step, values: Scope) -> Iterator[RenderedStep]:
 
 
 def _manifest_files(rendered: RenderedStep, files: Files) -> list[tuple[str, bytes]]:
-    with suppress(OperationFailed):
+    try:
         return list(rendered.step.local_manifests(rendered.scope, files))
-    return []
+    except FileTooLarge:
+        raise
+    except OperationFailed:
+        return []

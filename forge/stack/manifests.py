@@ -18,6 +18,8 @@ import yaml
 from forge import kubeyaml
 from forge.errors import OperationFailed, Place
 from forge.plan.objects import Object
+from forge.spec.parser.pasted import paste_problem
+from forge.spec.parser.text import lines_of
 
 KUSTOMIZATION_FILES = frozenset({"kustomization.yaml", "kustomization.yml", "Kustomization"})
 
@@ -68,7 +70,7 @@ def _invalid_manifest(problems: list[_Problem]) -> OperationFailed:
         "FG0734",
         "a manifest cannot be read" if count == 1 else f"{count} documents of the manifests cannot be read",
         why=first.text,
-        hint="the step applied nothing; fix the manifest and run `praxis-forge up` again",
+        hint="fix the manifest, and run the command again",
         place=first.place,
         changed=False,
         detail=tuple(f"{p.place}: {p.text}" for p in problems[1:21]),
@@ -107,6 +109,14 @@ def _read(file: str, data: bytes) -> Iterator[ManifestDocument | _Problem]:
         line = data[: error.start].count(b"\n") + 1
         yield _Problem(Place(file, line, 1), "this is not UTF-8 text")
         return
+    found = list(_documents(text, file))
+    # A block scalar may rightly hold a non-breaking space, so one is named beside the errors, not instead.
+    if any(isinstance(one, _Problem) for one in found) and (pasted := paste_problem(text, file)):
+        yield _Problem(pasted.place, f"{pasted.message}: {pasted.help}")
+    yield from found
+
+
+def _documents(text: str, file: str) -> Iterator[ManifestDocument | _Problem]:
     for number, (line, value) in enumerate(_values(text, file), 1):
         if isinstance(value, _Problem):
             yield value
@@ -144,9 +154,9 @@ def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
             try:
                 yield line, kubeyaml.value(node)
             except kubeyaml.ERRORS as error:
-                yield line, _yaml_problem(error, file, line)
+                yield line, _yaml_problem(error, text, file, line)
     except kubeyaml.ERRORS as error:
-        yield 1, _yaml_problem(error, file, 1)
+        yield 1, _yaml_problem(error, text, file, 1)
 
 
 def _json_stream(text: str) -> Iterator[tuple[int, object]]:
@@ -158,13 +168,17 @@ def _json_stream(text: str) -> Iterator[tuple[int, object]]:
         rest = rest[end:]
 
 
-def _yaml_problem(error: Exception, file: str, line: int) -> _Problem:
+def _yaml_problem(error: Exception, text: str, file: str, line: int) -> _Problem:
     mark = getattr(error, "problem_mark", None) or getattr(error, "context_mark", None)
     place = Place(file, mark.line + 1, mark.column + 1) if mark is not None else Place(file, line, 1)
     if isinstance(error, RecursionError):
         return _Problem(place, "it is nested too deeply")
     if isinstance(error, yaml.reader.ReaderError):
         return _Problem(place, f"a character that YAML does not allow: {error.reason}")
+    if mark is not None and "".join(lines_of(text)[mark.line : mark.line + 1])[mark.column :].startswith(
+        "\t"
+    ):
+        return _Problem(place, "tabs are not allowed here: indent with spaces")
     reason = getattr(error, "problem", None) or str(error).splitlines()[0]
     return _Problem(place, f"{reason}")
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Protocol
 
+from forge.errors import OperationFailed
 from forge.plan.build_context.ignore import DockerIgnore
 
 ANY_ROOT = "../" * 8
@@ -13,6 +14,10 @@ ANY_ROOT = "../" * 8
 
 EXECUTABLE = " executable"
 """The suffix of an executable file's digest in `Files.tree`, because a build also copies that bit."""
+
+
+class FileTooLarge(OperationFailed):
+    """A file exists, and is larger than Forge reads."""
 
 
 class Files(Protocol):

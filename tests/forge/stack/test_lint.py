@@ -74,3 +74,24 @@ def test_plan_and_up_name_what_the_embedded_runtime_lacks(lab, tmp_path):
         assert f"help: {advice}" in forge("up", check=1).stderr
     finally:
         forge("down")
+
+
+def test_a_manifest_over_the_size_limit_fails(lab, monkeypatch):
+    text = "{apiVersion: v1, kind: Secret, metadata: {name: a}}"
+    lab.write("m.yaml", text)
+    spec = lab.spec("{type: manifest, path: m.yaml}")
+    monkeypatch.setattr("forge.host.files.MAX_BYTES", len(text))
+    assert list(lint_steps(spec, lab.files)) == []
+    lab.write("m.yaml", text + "\n")
+    with pytest.raises(OperationFailed, match=r"FG0732.*larger than"):
+        list(lint_steps(spec, lab.files))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("kind", "meant"), [("Configmap", "ConfigMap"), ("StatefullSet", "StatefulSet")])
+def test_a_mistyped_kind_gets_a_suggestion(lab, tmp_path, kind, meant):
+    lab.write("m.yaml", f"{{apiVersion: v1, kind: {kind}, metadata: {{name: a}}}}")
+    lab.write("forge.yaml", HEAD + "        - {type: manifest, path: m.yaml}\n")
+    warnings = ForkedForge(tmp_path / "lab", {"XDG_STATE_HOME": str(tmp_path / "xdg")})("plan").stderr
+    assert f'did you mean "{meant}"?' in warnings
+    assert "use KIND" not in warnings

@@ -194,3 +194,22 @@ def test_serialized_objects_round_trip(value: object) -> None:
     thing = {"apiVersion": "v1", "kind": "X", "metadata": {"name": "a"}, "spec": value}
     assert one(json.dumps(thing)) == thing
     assert one(yaml.safe_dump(thing)) == thing
+
+
+@pytest.mark.parametrize(
+    ("text", "cause", "line"),
+    [
+        ("apiVersion: v1\nkind: Secret\nmetadata:\n\tname: a\n", "tabs are not allowed", 4),
+        ("apiVersion: v1\nkind: Secret\nmetadata:\n\u00a0\u00a0name: a\n", "non-breaking space", 4),
+        ("```yaml\napiVersion: v1\nkind: Secret\nmetadata: {name: a}\n```\n", "Markdown code fence", 1),
+    ],
+)
+def test_a_pasted_character_is_named(text, cause, line):
+    with pytest.raises(OperationFailed, match=cause) as raised:
+        read([("m.yaml", text.encode())])
+    assert raised.value.place.line == line
+
+
+def test_a_block_scalar_may_hold_a_non_breaking_space():
+    text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  page: |\n    \u00a0x\n"
+    assert read([("m.yaml", text.encode())])[0].object["data"] == {"page": "\u00a0x\n"}
