@@ -15,8 +15,9 @@ def main() -> int:
     gc.set_threshold(250_000)
     from edge.main import main as run
 
-    gc.freeze()  # no later collection scans the modules, not even the one at exit
-    return run()
+    code = run()
+    gc.freeze()  # so that the collection at exit does not scan the modules
+    return code
 
 
 if __name__ == "__main__":

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import asyncio
 import os
 import sys
 import time
@@ -28,7 +27,6 @@ from edge.keys.key_store import (
 )
 from edge.keys.names import read_names
 from edge.server.first_sync import awaits_first_sync
-from edge.server.key_report import gateway_cannot_read
 from edge.store.settings import StorePlan
 
 
@@ -95,6 +93,8 @@ def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> 
     Return 1 if the store was not updated, if a gateway uses another signing secret, or if the running gateway
     cannot read *file*, since the key then still works somewhere. Otherwise return 0.
     """
+    from edge.server.key_report import gateway_cannot_read  # imports most of the gateway
+
     # Another gateway may have created keys for the tenant that this file lacks. They are fetched first, so
     # that they are revoked too.
     before = _share(file, configs, is_new=awaits_first_sync(file))
@@ -138,6 +138,8 @@ def _share(file: Path, configs: tuple[Path, ...], *, is_new: bool = False) -> _O
         for config in configs:
             plan = sharing_store(config, os.environ, file)
             if plan is not None:
+                import asyncio
+
                 return asyncio.run(_sync(plan, file, is_new=is_new))
     except KeysUnchanged as error:
         return _Outcome(is_shared=True, failure=f"the store was not updated ({error})")

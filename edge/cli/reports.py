@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import batched, groupby
 from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
 
+from edge.cli.table import BATCH_ROWS, Table
 from edge.config import document
 from edge.config.expand import FilePath, LoadContext
 from edge.config.load import load_partial, read_text
@@ -15,6 +17,9 @@ from edge.config.short_form import default_usage_file, is_short_form
 from edge.filters.api_key_auth.options import ApiKey
 from edge.money.bill import Bill
 from edge.money.storage.usage_file import Amounts, UsageFileError, UsageKey
+
+type Page = Mapping[UsageKey, Amounts]
+"""Rows of a usage report, in their order. The paid and the unpaid part of a row are neighbours."""
 
 _USAGE_COLUMNS = {
     "tenant": "TENANT",
@@ -57,46 +62,51 @@ def configured_usage_file(config: Path, environ: Mapping[str, str]) -> Path:
     return Path(files.pop())
 
 
-def sum_totals(by_file: Iterable[Mapping[UsageKey, Amounts]], *, daily: bool) -> dict[UsageKey, Amounts]:
-    """Add up the usage rows of several files, and return them sorted by their `UsageKey`.
+def sum_totals(parts: Iterable[Mapping[UsageKey, Amounts]], *, daily: bool) -> dict[UsageKey, Amounts]:
+    """Add up sets of usage rows, and return them sorted by their `UsageKey`.
 
     Unless *daily* is set, all days are added together too, and each key's day is empty.
     """
     sums: dict[UsageKey, Amounts] = {}
-    for totals in by_file:
+    for totals in parts:
         for account, amounts in totals.items():
-            row = account if daily else account._replace(day="")  # each file has its own first day of use
+            row = account if daily else account._replace(day="")
             sums.setdefault(row, Amounts()).add(amounts)
     return {row: sums[row] for row in sorted(sums)}
 
 
 def usage_report(
-    totals: Mapping[UsageKey, Amounts], *, as_json: bool, daily: bool = False, bill: Bill | None = None
-) -> str:
-    """Render the output of `praxis-edge usage`, as a table or JSON, followed by any *bill* of all gateways.
+    pages: Iterable[Page], *, as_json: bool, daily: bool = False, bill: Bill | None = None
+) -> Iterator[str]:
+    """Yield the output of `praxis-edge usage`, as a table or JSON, followed by any *bill* of all gateways.
 
     There is one row for each tenant, key and model, and with *daily* for each day. The paid and estimated
-    amounts are parts of a row's totals.
+    amounts are parts of a row's totals. Only one of the *pages* is held at a time.
     """
-    whole: dict[tuple[str, str, str, str], Amounts] = {}
-    paid: dict[tuple[str, str, str, str], Amounts] = {}
-    for account, amounts in totals.items():
-        names = (account.day if daily else "", account.tenant, account.key, account.model)
-        whole.setdefault(names, Amounts()).add(amounts)
-        if account.is_paid:
-            paid[names] = amounts
-    rows = []
-    for names, amounts in whole.items():
-        row = _usage_row(names[1:], amounts, paid.get(names, Amounts()))
-        rows.append({"day": names[0], **row} if daily else row)
+    all_whole, all_paid = Amounts(), Amounts()
+
+    def rows() -> Iterator[dict[str, object]]:
+        for page in pages:
+            by_names = groupby(page.items(), lambda row: (row[0].day if daily else "", *row[0][1:4]))
+            for (day, *names), group in by_names:
+                parts = {account.is_paid: amounts for account, amounts in group}
+                whole, paid = _sum(parts.values()), parts.get(True) or Amounts()
+                all_whole.add(whole)
+                all_paid.add(paid)
+                yield _dated(day, _usage_row(names, whole, paid))
+
     if as_json:
-        report: dict[str, object] = {"usage": rows}
+        start = '{"usage": ['
+        for number, batch in enumerate(batched(rows(), BATCH_ROWS, strict=False)):
+            yield (", " if number else start) + json.dumps(batch)[1:-1]
+            start = ""
+        yield start + ("]}\n" if bill is None else f'], "bill": {json.dumps(_bill_json(bill))}}}\n')
+    else:
+        yield from _table_with_total(
+            _USAGE_COLUMNS, rows(), lambda: _usage_row(("TOTAL", "", ""), all_whole, all_paid), daily=daily
+        )
         if bill is not None:
-            report["bill"] = _bill_json(bill)
-        return json.dumps(report) + "\n"
-    total = _usage_row(("TOTAL", "", ""), _sum(whole.values()), _sum(paid.values()))
-    text = _table_with_total(_USAGE_COLUMNS, rows, total, daily=daily)
-    return text if bill is None else f"{text}\n{_bill_text(bill, daily=daily)}"
+            yield from _bill_text(bill, daily=daily)
 
 
 def _bill_json(bill: Bill) -> dict[str, object]:
@@ -109,17 +119,18 @@ def _bill_json(bill: Bill) -> dict[str, object]:
     return {"covers": covers, "usd": usd, "tenants": _tenant_rows(bill), "upstreams": _upstream_rows(bill)}
 
 
-def _bill_text(bill: Bill, *, daily: bool) -> str:
+def _bill_text(bill: Bill, *, daily: bool) -> Iterator[str]:
     covers = "Above are this gateway's requests. Below is the bill of all gateways of its store.\n"
     if bill.own_months:
         covers += f"For {', '.join(bill.own_months)}, it has only this gateway's spend.\n"
     if not bill.is_current:
         covers += "It is as of this file's last exchange with the store.\n"
+    yield f"\n{covers}\n"
     total = _tenant_row("TOTAL", _sum(bill.tenants.values()))
-    tenants = _table_with_total(_TENANT_COLUMNS, _tenant_rows(bill), total, daily=daily)
+    yield from _table_with_total(_TENANT_COLUMNS, _tenant_rows(bill), lambda: total, daily=daily)
+    yield "\n"
     total = {"model": "TOTAL", "upstream": None, "usd": sum(bill.upstreams.values(), 0.0)}
-    upstreams = _table_with_total(_UPSTREAM_COLUMNS, _upstream_rows(bill), total, daily=daily)
-    return f"{covers}\n{tenants}\n{upstreams}"
+    yield from _table_with_total(_UPSTREAM_COLUMNS, _upstream_rows(bill), lambda: total, daily=daily)
 
 
 def _tenant_rows(bill: Bill) -> list[dict[str, object]]:
@@ -153,17 +164,28 @@ def _dated(day: str, row: dict[str, object]) -> dict[str, object]:
 
 
 def _table_with_total(
-    titles: Mapping[str, str], rows: list[dict[str, object]], total: dict[str, object], *, daily: bool
-) -> str:
-    columns = dict(titles)
-    for row in (*rows, total):
-        if row.get("unpriced_requests"):
-            columns["unpriced_requests"] = "UNPRICED REQUESTS"
-            row["usd"] = row["usd"] or "unpriced"
-    if daily:
-        total = total | {"day": "TOTAL", next(iter(titles)): None}
-        columns = {"day": "DAY"} | columns
-    return _table(columns, [*rows, total])
+    titles: Mapping[str, str],
+    rows: Iterable[dict[str, object]],
+    total: Callable[[], dict[str, object]],
+    *,
+    daily: bool,
+) -> Iterator[str]:
+    """Lay out *rows*, and below them the *total*, which is asked for after the last row."""
+    columns = {"day": "DAY", **titles} if daily else dict(titles)
+    table = Table(columns | {"unpriced_requests": "UNPRICED REQUESTS"})
+    has_unpriced = False
+
+    def marked(some: Iterable[dict[str, object]]) -> Iterator[dict[str, object]]:
+        nonlocal has_unpriced
+        for row in some:
+            if row.get("unpriced_requests"):
+                has_unpriced = True
+                row["usd"] = row["usd"] or "unpriced"
+            yield row
+
+    table.add(marked(rows))
+    table.add(marked([total() | {"day": "TOTAL", next(iter(titles)): None} if daily else total()]))
+    return table.text(len(columns) + has_unpriced)
 
 
 def key_report(
@@ -182,10 +204,14 @@ def key_report(
         if names:
             row["name"] = names.get(key.sha256)
         rows.append(row)
-    return json.dumps({"keys": rows}) + "\n" if as_json else _table(columns, rows)
+    if as_json:
+        return json.dumps({"keys": rows}) + "\n"
+    table = Table(columns)
+    table.add(rows)
+    return "".join(table.text(len(columns)))
 
 
-def _usage_row(names: tuple[str, str, str], whole: Amounts, paid: Amounts) -> dict[str, object]:
+def _usage_row(names: Sequence[str], whole: Amounts, paid: Amounts) -> dict[str, object]:
     tenant, key, model = names
     return {
         "tenant": tenant or None,
@@ -212,28 +238,6 @@ def _sum(rows: Iterable[Amounts]) -> Amounts:
     return total
 
 
-def _table(columns: Mapping[str, str], rows: Sequence[Mapping[str, object]]) -> str:
-    """Lay out *rows* under the titles of *columns*, with numbers aligned to the right."""
-    lines: list[list[str]] = [[] for _ in range(len(rows) + 1)]
-    for name, title in columns.items():
-        cells = [title, *(_cell(row[name]) for row in rows)]
-        width = max(map(len, cells))
-        is_number = any(isinstance(row[name], int | float) for row in rows)
-        for line, cell in zip(lines, cells, strict=True):
-            line.append(cell.rjust(width) if is_number else cell.ljust(width))
-    return "".join("  ".join(line).rstrip() + "\n" for line in lines)
-
-
 def _rounded(usd: float) -> float:
     """Round USD for a report. A corrected sum can be a rounding error below 0, which must not show as -0."""
     return round(usd, 6) + 0.0
-
-
-def _cell(value: object) -> str:
-    if value is None:
-        return "-"
-    if isinstance(value, float):
-        return f"{value:.4f}"
-    text = str(value)
-    # A tenant name can come from a client's token, and must not send control characters to the terminal.
-    return text if text.isprintable() else ascii(text)

@@ -16,7 +16,7 @@ from edge.clusters.topology import read_topologies
 from edge.config.load import load, load_partial
 from edge.config.problems import ConfigRejected
 from edge.config.store import StoreOptions
-from edge.filters.context import FilterConfigError
+from edge.filters.secret_reader import FilterConfigError
 from edge.filters.usage.declared import declared_tariffs
 from edge.filters.usage.options import Options, read_tariffs
 from edge.money.bill import involves_other_gateways, is_shared, last_prefix

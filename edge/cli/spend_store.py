@@ -16,7 +16,7 @@ from edge.config import document
 from edge.config.expand import LoadContext
 from edge.config.load import read_text
 from edge.config.store import StoreOptions
-from edge.filters.context import FilterConfigError, SecretReader
+from edge.filters.secret_reader import FilterConfigError, SecretReader
 from edge.money.shares import Breakdown, Share, Sharing
 from edge.money.storage.usage_file import UsageFileError
 from edge.store.plan import StoreConfigError, plan_store

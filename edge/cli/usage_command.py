@@ -6,19 +6,20 @@ import argparse
 import os
 import sys
 import time
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from edge.cli.output import print_text
-from edge.cli.reports import configured_usage_file, sum_totals, usage_report
+from edge.cli.output import print_pieces
+from edge.cli.reports import Page, configured_usage_file, sum_totals, usage_report
 from edge.cli.spend_store import StoreUnusable, configured_store, exchange, store_setting
 from edge.money.bill import is_shared, known_months, last_prefix, read_bill
 from edge.money.file_totals import daily_totals
 from edge.money.periods import day_of, month_before
 from edge.money.storage.connection import reading, scratch_copy
 from edge.money.storage.schema import has_table
-from edge.money.storage.usage_file import LAST_DAY, UsageFileError, read_totals
+from edge.money.storage.usage_file import LAST_DAY, UsageFileError, months_in, totals_in
 from edge.money.transaction import receive
 
 if TYPE_CHECKING:
@@ -39,8 +40,11 @@ def show_usage(args: argparse.Namespace, config: Path) -> int:
             sys.stderr.write(f"No usage has been saved in {files[0]} yet.\n")
     has_store = _has_had_store(files[0]) if args.usage_file else store_setting(config) is not None
     if len(files) == 1 and not has_store:
-        totals = read_totals(files[0], since, until, daily=args.daily)
-        return print_text(usage_report(totals, as_json=args.json, daily=args.daily))
+        with reading(files[0]) as database:
+            pages: Iterable[Page] = (
+                () if database is None else _pages(database, since, until, daily=args.daily)
+            )
+            return print_pieces(usage_report(pages, as_json=args.json, daily=args.daily))
     with ExitStack() as stack:
         # The report merges in the store's spend. That happens in scratch copies, because this command must
         # not change a usage file.
@@ -54,13 +58,21 @@ def show_usage(args: argparse.Namespace, config: Path) -> int:
                 is_current = True
         except StoreUnusable as error:
             sys.stderr.write(f"praxis-edge: warning: other gateways' latest spend may be missing: {error}\n")
-        totals = sum_totals([daily_totals(prefixes, since, until)], daily=args.daily)
+        months = (daily_totals(prefixes, *days) for days in months_in(copies, since, until))
+        groups = ([month] for month in months) if args.daily else [months]
+        pages = (sum_totals(group, daily=args.daily) for group in groups)
         prefix = prefixes[first]
         bill = None
         if prefix is not None and len(copies) == 1:
             bill = read_bill(first, prefix, since, until, daily=args.daily)
             bill.is_current = is_current
-    return print_text(usage_report(totals, as_json=args.json, daily=args.daily, bill=bill))
+        return print_pieces(usage_report(pages, as_json=args.json, daily=args.daily, bill=bill))
+
+
+def _pages(database: sqlite3.Connection, since: str, until: str, *, daily: bool) -> Iterator[Page]:
+    database.execute("BEGIN")  # so that all queries see the same requests
+    for days in months_in([database], since, until) if daily else [(since, until)]:
+        yield totals_in(database, *days, daily=daily)
 
 
 def _has_had_store(file: Path) -> bool:

@@ -6,6 +6,7 @@ as its closest match, and each nested object is checked by itself. What is valid
 
 from __future__ import annotations
 
+import re
 import types
 import typing
 from collections.abc import Iterable, Mapping
@@ -215,6 +216,8 @@ def _why(detail: ErrorDetails, model: type[BaseModel], also_known: Iterable[str]
             return "should be a mapping"
         case "list_type":
             return "should be a list"
+        case "float_type" | "int_type" if re.fullmatch(r"'-?\d+(\.\d+)?'", repr(detail["input"])):
+            return "should be a number, without quotes"
         case "too_short" if detail.get("ctx", {}).get("min_length") == 1:
             return "needs at least one entry"
         case "literal_error":

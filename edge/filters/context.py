@@ -6,8 +6,6 @@ reload, such as rate limit buckets, comes from `context.state`.
 
 from __future__ import annotations
 
-import os
-import stat
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -16,7 +14,7 @@ from typing import Any, Protocol
 from pydantic import BaseModel
 
 from edge.chain import Filter
-from edge.config.snapshot import FileSnapshot
+from edge.filters.secret_reader import SecretReader
 from edge.money.tenant_spend import SpendCounter
 from edge.routing.health.health_registry import HealthRegistry
 from edge.shared_memory import SharedMemory
@@ -27,16 +25,6 @@ from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.own_request import Outbound
 from edge.wire.pool import Cluster
 from grid.contract.topology import Topology, Upstream
-
-_MAX_SECRET = 64 * 1024
-
-
-class FilterConfigError(Exception):
-    """A filter cannot be built as configured. `path` locates the problem within its options."""
-
-    def __init__(self, why: str, *path: str | int) -> None:
-        super().__init__(why)
-        self.why, self.path = why, path
 
 
 @dataclass(slots=True)
@@ -69,42 +57,6 @@ class FilterStateStore:
     def end(self) -> None:
         """Drop the filter state that the newly activated configuration does not use."""
         self._state = {key: value for key, value in self._state.items() if key in self._used}
-
-
-@dataclass(slots=True)
-class SecretReader:
-    """Read secret files for filters, recording their paths so that they can be watched.
-
-    Attributes:
-        seen: The files that the configuration needs.
-        optional: The files that the configuration uses if they exist.
-        snapshot: The hashes of the files when they were read.
-    """
-
-    seen: set[Path] = field(default_factory=set)
-    optional: set[Path] = field(default_factory=set)
-    snapshot: FileSnapshot = field(default_factory=FileSnapshot)
-
-    def read(self, path: str, *at: str | int, limit: int = _MAX_SECRET) -> bytes:
-        """Read a file of at most *limit* bytes. Raises FilterConfigError, which never quotes the content."""
-        file = Path(path)
-        self.seen.add(file)
-        try:
-            with file.open("rb") as opened:
-                content = opened.read(limit + 1)
-                is_regular = stat.S_ISREG(os.fstat(opened.fileno()).st_mode)
-        except OSError as error:
-            raise FilterConfigError(f"{path} cannot be read: {error.strerror}", *at) from None
-        if len(content) > limit:
-            raise FilterConfigError(f"{path} is larger than {limit} bytes", *at)
-        if is_regular:  # a pipe can be read only once
-            self.snapshot.add(file, content)
-        return content
-
-    def watch_optional(self, file: Path) -> None:
-        """Watch a file that may come or go. Call this before checking whether it exists."""
-        self.optional.add(file)
-        self.snapshot.add_before_reading([file])
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from edge.filters.api_key_auth.filter import ApiKeyAuth
 from edge.filters.body_limit.filter import BodyLimit
 from edge.filters.circuit_breaker.filter import CircuitBreaker
 from edge.filters.concurrency_limit.filter import ConcurrencyLimit
-from edge.filters.context import FilterConfigError, FilterContext, FilterType
+from edge.filters.context import FilterContext, FilterType
 from edge.filters.cors.filter import Cors
 from edge.filters.credential_inject.filter import CredentialInject
 from edge.filters.forwarded_headers.filter import ForwardedHeaders
@@ -42,6 +42,7 @@ from edge.filters.rate_limit.filter import RateLimit
 from edge.filters.request_id.filter import RequestId
 from edge.filters.request_metrics import RequestMetrics
 from edge.filters.router.filter import Router
+from edge.filters.secret_reader import FilterConfigError
 from edge.filters.static_response.filter import StaticResponse
 from edge.filters.timeout.filter import Timeout
 from edge.filters.tracing.filter import Tracing

@@ -24,8 +24,7 @@ from edge.config.short_form import is_short_form
 from edge.config.store import StoreOptions
 from edge.filters.api_key_auth.key_file import parse_keys, read_revoked, render_keys, revocations_file
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, parse_time
-from edge.filters.context import FilterConfigError, SecretReader
-from edge.filters.grid_route.options import Options as RouteOptions
+from edge.filters.secret_reader import FilterConfigError, SecretReader
 from edge.keys.file_access import replace_like
 from edge.keys.names import names_file, read_names, render_names
 from edge.store.plan import StoreConfigError, plan_store
@@ -117,6 +116,8 @@ def configured_models(config: Path, environ: Mapping[str, str]) -> set[str] | No
     Returns None if the configuration is unreadable or does not list them all, as with an overlay or a
     `router`.
     """
+    from edge.filters.grid_route.options import Options as RouteOptions
+
     try:
         chains = load_partial(config, environ).gateway.filter_chains
     except ConfigRejected:

@@ -18,8 +18,9 @@ from edge.config.load import LoadedConfig
 from edge.config.model import ListenerTls as TlsModel
 from edge.config.problems import ConfigProblem, ConfigRejected, Path
 from edge.config.snapshot import FileSnapshot
-from edge.filters.context import FilterConfigError, FilterContext, SecretReader
+from edge.filters.context import FilterContext
 from edge.filters.registry import build_chains
+from edge.filters.secret_reader import FilterConfigError, SecretReader
 from edge.server.effective_config import effective_config
 from edge.server.runtime_config import ProcessContext, RuntimeConfig, digest
 from edge.store.plan import StoreConfigError, plan_store

@@ -11,10 +11,10 @@ from urllib.parse import urlsplit
 
 from edge.config.jwt import secure_url
 from edge.config.proxy_url import choose_proxy
-from edge.filters.context import SecretReader
 from edge.filters.jwt_auth.filter import JwtAuth, read_token
 from edge.filters.jwt_auth.keys import MAX_BYTES, read_key_set
 from edge.filters.jwt_auth.tokens import Issuer
+from edge.filters.secret_reader import SecretReader
 from edge.server.runtime_config import RuntimeConfig
 
 log = logging.getLogger("edge.jwt")

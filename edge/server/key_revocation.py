@@ -19,7 +19,7 @@ from edge.config.problems import ConfigRejected
 from edge.filters.api_key_auth.filter import ApiKeyAuth
 from edge.filters.api_key_auth.key_file import read_revoked
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES
-from edge.filters.context import FilterConfigError, SecretReader
+from edge.filters.secret_reader import FilterConfigError, SecretReader
 from edge.server.runtime_config import RuntimeConfig
 
 _SHA256 = re.compile(r"[0-9a-f]{64}", re.IGNORECASE)

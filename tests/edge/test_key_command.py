@@ -5,6 +5,7 @@ import hashlib
 import json
 import os
 import stat
+import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -209,3 +210,8 @@ async def test_revoke_fails_if_the_gateway_cannot_read_the_key_file(run, tmp_pat
         gateway.cancel()
     assert (code, "cannot read" in told) == (0 if is_readable else 1, not is_readable)
     assert stored() == []
+
+
+def test_the_key_command_does_not_import_the_server():
+    code = "import sys, edge.main, edge.cli.key_commands; print('edge.chain' in sys.modules)"
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "False\n"

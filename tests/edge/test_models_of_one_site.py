@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from edge.main import overlay_files
+from edge.admin.readiness import overlay_files
 from edge.routing.health.first_check import LONGEST_WAIT_S
 from tests.edge.kit.two_hops import TwoHops, response
 from tests.kit.backends import backend, closed_ports

@@ -37,3 +37,24 @@ def test_a_missing_file_gives_no_partial_sum(files, capfd):
     assert main(["usage", "--usage-file", files[0], f"{files[1]}.absent"]) == 1
     printed = capfd.readouterr()
     assert (printed.out, "does not exist" in printed.err) == ("", True)
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_a_long_report_has_each_row_once(tmp_path, capfd, count):
+    days = [f"2026-{month:02}-{day:02}" for month in (1, 3, 12) for day in (1, 15, 31)]
+    tenants = [f"t{number:03}" for number in range(300)]
+    keys = [UsageKey(day, name, "k", "m", paid) for day in days for name in tenants for paid in (False, True)]
+    flags = ["--daily", "--since", "2026-01-15", "--until", "2026-12-15"]
+    for number in range(count):
+        add_usage(tmp_path / f"{number}.db", {key: Amounts(1, 10) for key in keys[number::count]})
+        flags += ["--usage-file", str(tmp_path / f"{number}.db")]
+    assert main(["usage", "--json", *flags]) == 0
+    found = json.loads(capfd.readouterr().out)["usage"]
+    wanted = [(day, name) for day in days[1:-1] for name in tenants]
+    assert [(row["day"], row["tenant"]) for row in found] == wanted
+    assert {(row["input_tokens"], row["paid_input_tokens"]) for row in found} == {(20, 10)}
+    assert main(["usage", *flags]) == 0
+    lines = capfd.readouterr().out.splitlines()
+    assert [tuple(line.split()[:2]) for line in lines[1:-1]] == wanted
+    assert lines[-1].split()[:5] == ["TOTAL", "-", "-", "-", str(2 * len(wanted))]
+    assert len(set(map(len, lines))) == 1

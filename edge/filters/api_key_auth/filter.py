@@ -18,7 +18,8 @@ from typing import ClassVar, Final
 from edge.chain import Exchange, Response, Traits, refuse
 from edge.filters.api_key_auth.key_file import parse_keys, read_revoked, revocations_file
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, FailureLimit, Options
-from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.context import FilterContext
+from edge.filters.secret_reader import FilterConfigError
 from edge.filters.token_bucket import TokenBuckets, address_key, token_buckets
 
 _AUTHORIZATION: Final = b"authorization"

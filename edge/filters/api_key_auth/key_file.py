@@ -14,7 +14,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from edge.filters.api_key_auth.options import ApiKey, KeyFile
-from edge.filters.context import FilterConfigError, SecretReader
+from edge.filters.secret_reader import FilterConfigError, SecretReader
 
 _MAX_REVOKED_BYTES = 64 * 1024 * 1024  # a million keys
 _MAX_LINKS = 40  # as many as Linux follows

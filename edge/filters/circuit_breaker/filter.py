@@ -17,8 +17,9 @@ from typing import ClassVar, Final
 from edge.chain import Exchange, Reply, Response, Traits, refuse
 from edge.filters.circuit_breaker.options import Options
 from edge.filters.circuit_breaker.state import BreakerSettings, BreakerState, admit, forget_probe, record
-from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.context import FilterContext
 from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well
+from edge.filters.secret_reader import FilterConfigError
 from edge.routing.health.server_health import Result
 from edge.wire.faults import Cause
 from grid.contract.names import is_api_cluster, site_cluster

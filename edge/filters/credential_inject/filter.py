@@ -13,8 +13,9 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting, SecretReader
+from edge.filters.context import FilterContext, GeneratedRouting
 from edge.filters.credential_inject.options import Credential, Options
+from edge.filters.secret_reader import FilterConfigError, SecretReader
 from edge.wire.faults import Cause
 from grid.contract.topology import UpstreamCredential
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from functools import partial
 
-from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.context import FilterContext
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.options import Options
 from edge.filters.grid_route.outlier_detector import OutlierDetector, ProbeMemory
@@ -13,6 +13,7 @@ from edge.filters.grid_route.queue_scheduler import QueueScheduler
 from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindings
 from edge.filters.grid_route.sources import read_secrets, server_ceilings
 from edge.filters.grid_route.state import Balancing, RoutingState
+from edge.filters.secret_reader import FilterConfigError
 from edge.filters.shared_load import load_of
 from edge.routing.attempts import RetryBudget
 from edge.routing.overlay_store import OverlayStore, OverlayView

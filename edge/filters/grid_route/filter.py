@@ -14,7 +14,7 @@ from typing import ClassVar, Final
 from urllib.parse import unquote_to_bytes
 
 from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, refuse
-from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.context import FilterContext
 from edge.filters.failure_policy import discourage_long_retry
 from edge.filters.grid_route.assembly import build_balancing, build_state, share_bindings
 from edge.filters.grid_route.balanced import start_failover
@@ -34,6 +34,7 @@ from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.stored_responses import StoredResponses
 from edge.filters.grid_route.targets import RouteTarget
 from edge.filters.model_field import replace_model_or_refuse
+from edge.filters.secret_reader import FilterConfigError
 from edge.overlay_reload import OverlayFile
 from edge.routing.coverage import routable
 from edge.routing.decision import Reason

@@ -8,8 +8,9 @@ import secrets
 from pathlib import Path
 from typing import Final
 
-from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.context import FilterContext
 from edge.filters.grid_route.options import Options, OverlayScope, StaticCandidate
+from edge.filters.secret_reader import FilterConfigError
 from edge.overlay_reload import OverlayFile, count_reload, register_labels
 from edge.routing.overlay_store import OverlayStore
 from edge.routing.sessions.affinity import AffinitySecret

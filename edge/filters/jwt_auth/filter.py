@@ -13,10 +13,11 @@ from typing import ClassVar, Final
 
 from edge.chain import WAIT, Exchange, Response, Traits, refuse
 from edge.config.jwt import IssuerOptions
-from edge.filters.context import FilterConfigError, FilterContext, SecretReader
+from edge.filters.context import FilterContext
 from edge.filters.jwt_auth.keys import MAX_BYTES, SigningKeys, read_key_set
 from edge.filters.jwt_auth.options import Options
 from edge.filters.jwt_auth.tokens import Accepted, Issuer, Refused, TokenVerifier
+from edge.filters.secret_reader import FilterConfigError, SecretReader
 from edge.telemetry.jwt_refusals import JwtRefusal
 from grid.telemetry.metrics import Counter
 

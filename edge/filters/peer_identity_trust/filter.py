@@ -10,8 +10,9 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.context import FilterContext
 from edge.filters.peer_identity_trust.options import Options, TrustedPeer
+from edge.filters.secret_reader import FilterConfigError
 from edge.tls import PeerIdentity, peer_identity
 
 _CACHE_SIZE: Final = 1024  # certificates; a grid has a few dozen gateways, each renewed now and then

@@ -18,7 +18,7 @@ from typing import ClassVar, Final
 from urllib.parse import quote
 
 from edge.chain import Exchange, Reply, Request, Response, Traits, refuse
-from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting
+from edge.filters.context import FilterContext, GeneratedRouting
 from edge.filters.hop_headers import (
     BACKEND,
     BILLS_WHOLE,
@@ -34,6 +34,7 @@ from edge.filters.provider_route.access import AllowedCallers, restricted_backen
 from edge.filters.provider_route.options import CredentialRef, Options
 from edge.filters.provider_route.spending import BackendBills
 from edge.filters.provider_route.tool_list import ToolListFilter
+from edge.filters.secret_reader import FilterConfigError
 from edge.filters.shared_load import load_of
 from edge.money import spending_refusal
 from edge.routing.balancing.load import ActiveAttempt, Load

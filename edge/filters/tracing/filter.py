@@ -14,7 +14,8 @@ from importlib import import_module
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits
-from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.context import FilterContext
+from edge.filters.secret_reader import FilterConfigError
 from edge.filters.tracing.attributes import describe
 from edge.filters.tracing.options import Options
 from edge.telemetry.spans import Collector, SpanQueue, SpanRecord

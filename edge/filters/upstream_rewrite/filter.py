@@ -8,11 +8,12 @@ from edge.chain import Exchange, Response, Traits, refuse
 from edge.config.conditions import has_path_prefix
 from edge.config.paths import normalise
 from edge.filters.background import asks_for_background
-from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.context import FilterContext
 from edge.filters.hop_headers import ROUTING_PREFIX
 from edge.filters.model_field import replace_model_or_refuse
 from edge.filters.multipart import is_multipart
 from edge.filters.path_aliases import replace_alias
+from edge.filters.secret_reader import FilterConfigError
 from edge.filters.upstream_rewrite.options import ClusterRewrite, Options
 from edge.filters.upstream_rewrite.params import with_params
 

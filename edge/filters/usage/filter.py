@@ -21,10 +21,11 @@ from typing import ClassVar, Final
 from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, recheck, refuse
 from edge.config.vendors import bills_whole_streams
 from edge.filters.background import asks_for_background
-from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.context import FilterContext
 from edge.filters.hop_headers import BILLS_WHOLE
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
+from edge.filters.secret_reader import FilterConfigError
 from edge.filters.usage.answers import (
     NO_BACKGROUND,
     NO_OUTPUT_PRICE,

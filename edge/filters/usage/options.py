@@ -13,7 +13,7 @@ from edge.config.spending import Billing, Budgets, Caps, Spending
 from edge.config.strict import StrictModel, rule
 from edge.config.values import Name
 from edge.config.vendors import find_listing, is_azure, unknown_deployment, vendor_id
-from edge.filters.context import FilterConfigError
+from edge.filters.secret_reader import FilterConfigError
 from edge.money.prices.price_list import PriceList, UnknownPrice, find_prices
 from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Tariff, TenantBudgets, upstream_name
 from edge.wire.pool import Cluster

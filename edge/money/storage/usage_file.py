@@ -5,7 +5,7 @@ Every function blocks, and raises UsageFileError.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from operator import attrgetter
 from pathlib import Path
@@ -27,6 +27,7 @@ __all__ = [
     "UsageKey",
     "add_rows",
     "is_writable",
+    "months_in",
     "read_spent",
     "read_totals",
     "totals_in",
@@ -76,6 +77,7 @@ _columns: Final = attrgetter(
     "requests", "input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens",
     "estimated_tokens", "usd",
 )  # fmt: skip
+_MONTHS: Final = "SELECT DISTINCT substr(day, 1, 7) FROM usage WHERE day BETWEEN ? AND ?"
 _SPENT: Final = "SELECT day, model, sum(usd) FROM usage WHERE day >= ? AND usd > 0 GROUP BY day, model"
 
 
@@ -181,6 +183,15 @@ def totals_in(
         amounts.unpriced_requests = unpriced_requests.get(group, 0)
         totals[UsageKey(day, tenant, key, model, bool(is_paid))] = amounts
     return totals
+
+
+def months_in(databases: Iterable[sqlite3.Connection], since: str, until: str) -> list[tuple[str, str]]:
+    """Split the days from *since* through *until* into the months that have usage, as (since, until).
+
+    A report that reads one month at a time needs no more memory for a year.
+    """
+    months = {month for each in databases for (month,) in each.execute(_MONTHS, (since, until))}
+    return [(max(since, f"{month}-01"), min(until, f"{month}-31")) for month in sorted(months)]
 
 
 def read_spent(file: Path, since: str) -> Spent:

@@ -7,7 +7,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from edge import main
+from edge import serve
 from edge.admin.secret_check import find_missing_secrets
 from tests.edge.kit.in_process_gateway import edge
 from tests.kit.eventually import soon
@@ -33,7 +33,7 @@ def test_an_unreadable_secret_is_reported_as_lost(tmp_path: Path) -> None:
 
 
 async def test_a_key_file_is_removed_and_restored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(main, "READINESS_INTERVAL_S", 0.02)
+    monkeypatch.setattr(serve, "READINESS_INTERVAL_S", 0.02)
     keys = tmp_path / "keys" / "keys.json"
     keys.parent.mkdir()
     keys.write_text(KEYS)

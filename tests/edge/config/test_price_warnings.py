@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from edge.config.problems import ConfigRejected
 from tests.edge.kit.in_process_gateway import built, write
 
 PRICES = {"input_price": 1, "output_price": 2}
@@ -27,3 +28,10 @@ def test_a_missing_output_price(tmp_path, model, spending, warns):
     text = warnings(tmp_path, {"models": [entry]})
     assert bool(text) == warns
     assert ("models[0].fallback" in text and "`output_price: 0` silences" in text) == warns
+
+
+@pytest.mark.parametrize(("price", "advice"), [("2.5", "without quotes"), ("cheap", "a valid number")])
+def test_a_price_that_is_text(tmp_path, price, advice):
+    fallback = {"url": "http://b", "spending": {"input_price": 1, "output_price": price}}
+    with pytest.raises(ConfigRejected, match=advice):
+        warnings(tmp_path, {"models": [{"name": "m", "servers": ["http://a"], "fallback": fallback}]})

@@ -12,7 +12,7 @@ import pytest
 from edge.config.problems import ConfigRejected
 from edge.filters.api_key_auth.filter import ApiKeyAuth
 from edge.filters.api_key_auth.key_file import parse_keys
-from edge.filters.context import FilterConfigError
+from edge.filters.secret_reader import FilterConfigError
 from edge.wire.handler import Peer
 from tests.edge.kit.filter_bench import FilterHarness, field_of, status_of
 from tests.edge.kit.in_process_gateway import built, write

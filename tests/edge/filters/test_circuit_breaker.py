@@ -6,7 +6,7 @@ import pytest
 
 from edge.chain import Attempt, Exchange
 from edge.filters.circuit_breaker.filter import CircuitBreaker
-from edge.filters.context import FilterConfigError
+from edge.filters.secret_reader import FilterConfigError
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.pool import Cluster, Endpoint
 from tests.edge.kit.filter_bench import FilterHarness, on_body, run_end, run_reply, status_of

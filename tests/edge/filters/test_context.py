@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from edge.filters.context import FilterConfigError, FilterStateStore, SecretReader
+from edge.filters.context import FilterStateStore
+from edge.filters.secret_reader import FilterConfigError, SecretReader
 
 
 @dataclass

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from edge.filters.context import FilterConfigError, GeneratedRouting
+from edge.filters.context import GeneratedRouting
 from edge.filters.credential_inject.filter import CredentialInject
+from edge.filters.secret_reader import FilterConfigError
 from grid.contract.topology import Upstream
 from tests.edge.kit.filter_bench import FilterHarness, field_of, on_body, status_of
 

@@ -9,9 +9,9 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from edge.chain import recheck
-from edge.filters.context import FilterConfigError, SecretReader
 from edge.filters.jwt_auth.filter import JwtAuth, read_token
 from edge.filters.jwt_auth.keys import SigningKeys, read_key_set
+from edge.filters.secret_reader import FilterConfigError, SecretReader
 from tests.edge.kit.calls import SENT, WAITS, Call, chain_of
 from tests.edge.kit.filter_bench import FilterHarness, status_of
 

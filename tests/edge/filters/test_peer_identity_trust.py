@@ -15,9 +15,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 from pydantic import ValidationError
 
-from edge.filters.context import FilterConfigError, GeneratedRouting
+from edge.filters.context import GeneratedRouting
 from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
 from edge.filters.peer_identity_trust.options import Options
+from edge.filters.secret_reader import FilterConfigError
 from edge.wire.handler import Peer
 from grid.contract import topology
 from tests.edge.kit.filter_bench import FilterHarness, status_of

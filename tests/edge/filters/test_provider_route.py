@@ -9,8 +9,8 @@ import pytest
 from pydantic import ValidationError
 
 from edge.chain import Exchange, Response
-from edge.filters.context import FilterConfigError
 from edge.filters.provider_route.filter import ProviderRoute
+from edge.filters.secret_reader import FilterConfigError
 from edge.wire.faults import Cause, RemoteFault
 from grid.contract.digest import stable_id
 from tests.edge.kit.filter_bench import FilterHarness, field_of, run_reply, status_of

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from edge.chain import Chain, Exchange, Filter, Reply, Request, Response, Step
-from edge.filters.context import FilterContext, FilterStateStore, FilterType, SecretReader
+from edge.filters.context import FilterContext, FilterStateStore, FilterType
+from edge.filters.secret_reader import SecretReader
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.faults import End
 from edge.wire.handler import Peer

@@ -14,10 +14,10 @@ from pathlib import Path
 
 from edge.admin import endpoints, status_metrics
 from edge.admin.certificate_expiry import read_expiry
-from edge.admin.readiness import Readiness
+from edge.admin.readiness import Readiness, overlay_files
 from edge.config.load import load_partial
-from edge.main import config_activator, monitor_readiness, overlay_files
 from edge.overlay_reload import count_reload, watch_overlays
+from edge.serve import config_activator, monitor_readiness
 from edge.server.build import build
 from edge.server.config_reload import ConfigReloader
 from edge.server.jwks_refresh import refresh_signing_keys

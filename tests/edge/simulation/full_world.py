@@ -3,7 +3,7 @@
 import json
 import time
 
-from edge.main import overlay_files
+from edge.admin.readiness import overlay_files
 from tests.edge.kit.two_hops import MODEL_FILTER
 from tests.edge.simulation.rules import TIMEOUT_S
 from tests.edge.simulation.world import World

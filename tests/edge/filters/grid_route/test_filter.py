@@ -12,8 +12,8 @@ from pydantic import ValidationError
 
 from edge.chain import Exchange, Response
 from edge.config.expand import LoadContext
-from edge.filters.context import FilterConfigError
 from edge.filters.grid_route.filter import GridRoute
+from edge.filters.secret_reader import FilterConfigError
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.handler import Peer
 from grid.contract.digest import stable_id

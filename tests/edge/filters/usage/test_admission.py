@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from edge.chain import Chain, Step, refuse
-from edge.filters.context import FilterConfigError
+from edge.filters.secret_reader import FilterConfigError
 from edge.filters.usage.filter import Usage
 from edge.money.caps import Reservation
 from edge.money.prices.tariffs import Payer
