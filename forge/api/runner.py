@@ -12,6 +12,7 @@ from concurrent.futures import Future, wait
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 
+from forge import ctrl_c
 from forge.app.adapters import Adapters
 from forge.app.lab import LocatedLab
 from forge.app.run_options import RunListener, RunOptions
@@ -91,6 +92,10 @@ class Runner:
             while not result.done():
                 wait([result], 0.1)
             return result.result()
+        except KeyboardInterrupt:
+            cancel.set()
+            ctrl_c.pass_on()
+            raise
         finally:
             self._running.discard(cancel)
             if not result.done():

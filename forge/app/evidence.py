@@ -18,7 +18,7 @@ from forge.plan.values import Observed
 _START_TOLERANCE_S = 1e-5
 """The largest difference, in seconds, at which two start times of a service count as the same.
 
-Marks saved by 0.1.0 hold start times with nanosecond precision; python-on-whales reports microseconds.
+Marks saved by 0.1.0 hold start times with nanosecond precision; Python has microseconds.
 """
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 

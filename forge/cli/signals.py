@@ -17,6 +17,8 @@ from types import FrameType
 
 import psutil
 
+from forge import ctrl_c
+
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _RESEND_S = 0.05
 
@@ -55,6 +57,8 @@ def cancel_on_signal(note: Callable[[str], None], spared: Collection[int] = ()) 
             _kill_children(spared)
             os._exit(128 + number)
         stop.set_by_signal(number)
+        if number == signal.SIGINT:
+            ctrl_c.pass_on()
         note("stopping: finishing running actions and saving the state; interrupt again to kill")
 
     with _handled_by(handle):
@@ -82,6 +86,8 @@ def raise_on_signal(note: Callable[[str], None]) -> Iterator[None]:
             _kill_children()
             os._exit(128 + number)
         received.append(number)
+        if number == signal.SIGINT:
+            ctrl_c.pass_on()
         note("\nstopping: restoring the lab; interrupt again to kill")
         raise SignalInterrupt(number)
 

@@ -1,8 +1,4 @@
-"""Read a Compose project with `docker compose config`, which needs no engine.
-
-python-on-whales supplies the flags. Its own `config` takes no environment, stdin or timeout, and drops
-Compose's warnings, so the command runs here.
-"""
+"""Read a Compose project with `docker compose config`, which needs no engine."""
 
 from __future__ import annotations
 
@@ -21,7 +17,6 @@ from typing import Any
 
 import yaml
 from dotenv.parser import parse_stream
-from python_on_whales import DockerClient
 
 from forge.spec.compose import sources
 from forge.spec.compose.project import ComposeFailed, ComposeRequest, Project
@@ -104,13 +99,17 @@ def _prepare(
     for file in env_files:
         inputs.add_env_file(file)
 
-    client = DockerClient(
-        client_call=[_any_client()],
-        compose_files=[*files, "-"],
-        compose_profiles=list(request.profiles),
-        compose_env_files=[*env_files],
-    )
-    flags = (*map(str, client.docker_compose_cmd[2:]), "config", "--format", "json")
+    if not (shutil.which("docker") or shutil.which("docker-compose")):
+        raise _not_installed()
+    flags: tuple[str, ...] = ()
+    for flag, values in (
+        ("--file", [*files, "-"]),
+        ("--profile", request.profiles),
+        ("--env-file", env_files),
+    ):
+        for value in values:
+            flags += (flag, str(value))
+    flags += ("config", "--format", "json")
     if request.service:
         flags += ("--", request.service)
     extension = json.dumps(
@@ -217,17 +216,6 @@ def _config(
 
 
 _shared_config = SharedCalls(_config)
-
-
-def _any_client() -> str:
-    """Return the path of `docker` or `docker-compose`. Raises ComposeFailed if neither is installed.
-
-    python-on-whales builds flags only for a program that exists.
-    """
-    program = shutil.which("docker") or shutil.which("docker-compose")
-    if program is None:
-        raise _not_installed()
-    return program
 
 
 def _not_installed() -> ComposeFailed:

@@ -34,7 +34,7 @@ _LIBRARY = re.compile(r"(/\S+\.so\S*) ")
 def python_image(engine: Engine, tag: str) -> str:
     """Tag the Python image, importing it on first use; return its id."""
     if image_id := engine.image_id(_BASE):
-        engine.client.image.tag(_BASE, tag)
+        engine.run("tag", _BASE, tag)
         return image_id
     import_tree(engine, _BASE, python_tree())
     return python_image(engine, tag)

@@ -118,5 +118,4 @@ class AttachedHost(ContainerHost):
 
 def is_healthy(container: ContainerInfo) -> bool:
     """Whether the engine's own last health check of a running container has passed."""
-    health = container.state.health
-    return container.status == "running" and health is not None and health.status == "healthy"
+    return container.status == "running" and container.state.health == "healthy"

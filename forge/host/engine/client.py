@@ -1,8 +1,7 @@
-"""Run the docker or podman command with timeouts, retries across engine restarts, and batched inspection.
+"""Call Docker or Podman with timeouts, retries across engine restarts, and batched inspection.
 
-The python-on-whales library supplies the command line and the classes that parse `inspect` output. It cannot
-cancel a command, so the commands are run here. Those that stream (logs, exec, build, pull, save) are run by
-forge.host.command.
+The frequent calls have methods here, which `calls.py` and `socket_calls.py` carry out. All others run the
+docker or podman command. Those that stream (logs, exec, build, pull, save) are run by forge.host.command.
 """
 
 from __future__ import annotations
@@ -16,27 +15,25 @@ import signal
 import subprocess
 import threading
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from ipaddress import ip_address
 from itertools import chain
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, Literal
+from typing import IO, Any, Literal
 from urllib.parse import urlsplit
 
-from forge.errors import ForgeError, Interrupted, OperationFailed, ToolMissing
+from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host import command
 from forge.host.command import CommandOutput
 from forge.host.engine import clock, errors
+from forge.host.engine.calls import Calls, ClientCalls, Filters, ObjectKind, checked
 from forge.host.engine.errors import EngineError
 from forge.host.engine.models import ContainerExit, ContainerInfo, NetworkInfo, normalize_image_id
 from forge.plan.interfaces.progress import Cancel
 from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
 from forge.threads import IMPORT_LOCK, BatchedCalls, in_background
-
-if TYPE_CHECKING:
-    from python_on_whales import DockerClient
 
 _RESTART_S = 10.0
 """Seconds for which a command is retried when an engine that has responded before is unreachable.
@@ -65,11 +62,19 @@ class Engine:
         self._exit_events_together = BatchedCalls(self._exit_events)
 
     @cached_property
-    def client(self) -> DockerClient:
-        """The python-on-whales client. Raises ToolMissing FG0309 if the engine's command is missing."""
-        with IMPORT_LOCK:  # slow, and the adapters of an embedded cluster never call an engine
-            from python_on_whales import DockerClient
+    def _calls(self) -> Calls:
+        """The transport of the frequent calls: Docker's socket if this user may, or else the command."""
+        path = self.endpoint.removeprefix("unix://")
+        if not self.is_podman and self.endpoint.startswith("unix://") and os.access(path, os.W_OK):
+            with IMPORT_LOCK:
+                from forge.host.engine.socket_calls import SocketCalls
 
+            return SocketCalls(path)
+        return ClientCalls(self._run_client, self.exec)
+
+    @cached_property
+    def _client(self) -> tuple[str, ...]:
+        """The engine's command with its address. Raises ToolMissing FG0309 if it is not installed."""
         program = shutil.which(self.runtime)
         if program is None:
             raise ToolMissing(
@@ -79,7 +84,7 @@ class Engine:
                 hint="install it, or choose another --runtime",
                 changed=False,
             )
-        return DockerClient(host=self._host, client_call=[program], client_type=self.runtime)
+        return (program, "--host", self._host) if self._host else (program,)
 
     @cached_property
     def endpoint(self) -> str:
@@ -140,7 +145,7 @@ class Engine:
         return url.hostname
 
     def argv(self, *args: str) -> list[str]:
-        return [*map(str, self.client.docker_cmd), *args]
+        return [*self._client, *args]
 
     def environ(self) -> dict[str, str]:
         """Return the variables that another program, such as kind, needs in order to use this engine.
@@ -170,23 +175,60 @@ class Engine:
         While the engine restarts, the command is retried. With *skip_missing*, a failure that only reports
         missing objects counts as a success. Raises EngineError, ToolMissing FG0301 or OperationFailed FG0302.
         """
+
+        def run_once() -> str:
+            return checked(self._run_client(args, timeout_s, stdin, env), skip_missing=skip_missing)
+
+        return self._outlasting_restart(run_once, timeout_s)
+
+    def _outlasting_restart[T](self, call: Callable[[], T], timeout_s: float) -> T:
+        """Make a call, and repeat it while an engine that has responded before is unreachable."""
         self._require_supported_endpoint()
         deadline = time.monotonic() + (_RESTART_S if self._has_responded else 0.0)
         while True:
             try:
-                output = self._run_once(args, timeout_s, stdin, env)
-            except subprocess.TimeoutExpired:
+                result = call()
+            except TimeoutError, subprocess.TimeoutExpired:
                 raise errors.connection_lost(self.endpoint, f"no response within {timeout_s:g} s") from None
-            error = EngineError(output.err or f"{self.runtime} exited with {output.code}")
-            if output.code == 0 or (skip_missing and error.not_found):
+            except EngineError as error:
+                if not error.unreachable or time.monotonic() >= deadline:
+                    raise self.classify(error) from None
+                time.sleep(_POLL_S)
+            else:
                 self._has_responded = True
-                return output.out
-            if output.code in _INTERRUPTED or error.message.endswith("context canceled"):
-                # Ctrl-C reaches the whole foreground process group, the client included.
-                raise Interrupted("FG0308", f"{self.runtime} was interrupted", signal_number=2)
-            if not error.unreachable or time.monotonic() >= deadline:
-                raise self.classify(error)
-            time.sleep(_POLL_S)
+                return result
+
+    def _change(self, call: Callable[[float], None], timeout_s: float = _TIMEOUT_S) -> None:
+        """Make a call that takes its timeout, with the retries and errors of `run`."""
+        self._outlasting_restart(partial(call, timeout_s), timeout_s)
+
+    def _ask[T](self, what: str, call: Callable[[float], T]) -> T:
+        """Make a call that is safe to repeat, and that takes its timeout.
+
+        It is retried once if the connection drops or the call times out. Only Forge errors are raised, and
+        *what* completes "cannot ..." in their message.
+        """
+        timeout_s = _TIMEOUT_S / 2
+        try:
+            with suppress(OperationFailed):
+                return self._outlasting_restart(partial(call, timeout_s), timeout_s)
+            return self._outlasting_restart(partial(call, timeout_s), timeout_s)
+        except EngineError as error:
+            raise errors.operation_failed(f"cannot {what}", error) from None
+
+    def _run_client(
+        self,
+        args: Sequence[str],
+        timeout_s: float,
+        stdin: bytes = b"",
+        env: Mapping[str, str | None] | None = None,
+    ) -> CommandOutput:
+        output = self._run_once(args, timeout_s, stdin, env)
+        # Ctrl-C reaches the whole foreground process group, the client included.
+        is_cancelled = output.code != 0 and EngineError(output.err).message.endswith("context canceled")
+        if output.code in _INTERRUPTED or is_cancelled:
+            raise errors.interrupted(self.runtime)
+        return output
 
     def _run_once(
         self,
@@ -230,17 +272,39 @@ class Engine:
             raise errors.needs_local_engine("Forge", self.endpoint, why, hint)
 
     def query(self, what: str, *args: str, skip_missing: bool = False) -> str:
-        """Run a docker or podman subcommand that is safe to repeat, and return its stdout.
+        """Run a docker or podman subcommand that is safe to repeat, as `_ask` does, and return its stdout."""
+        return self._ask(
+            what, lambda limit_s: checked(self._run_client(args, limit_s), skip_missing=skip_missing)
+        )
 
-        It is retried once if the connection drops or the command times out. Only Forge errors are raised, and
-        *what* completes "cannot ..." in their message.
-        """
+    def start_container(self, container: str) -> None:
+        self._change(partial(self._calls.start, container))
+
+    def stop_container(self, container: str, grace_s: int) -> None:
+        self._change(partial(self._calls.stop, container, grace_s), grace_s + 60.0)
+
+    def set_restart_policy(self, container: str, policy: str) -> None:
+        self._change(partial(self._calls.set_restart_policy, container, policy))
+
+    def remove_container(self, container: str, *, with_volumes: bool) -> None:
+        self._change(partial(self._calls.remove_container, container, with_volumes=with_volumes))
+
+    def remove_network(self, network: str) -> None:
+        self._change(partial(self._calls.remove_network, network))
+
+    def changed_paths(self, container: str) -> list[str]:
+        """List the paths that a container has added or changed in its own layer. Raises EngineError."""
+        return self._outlasting_restart(partial(self._calls.changed_paths, container, _TIMEOUT_S), _TIMEOUT_S)
+
+    def exit_code_of(self, container: str, argv: Sequence[str], timeout_s: float) -> int | None:
+        """Run a health check's command in a container, and return its exit code, or None after a timeout."""
         try:
-            with suppress(OperationFailed):
-                return self.run(*args, timeout_s=_TIMEOUT_S / 2, skip_missing=skip_missing)
-            return self.run(*args, timeout_s=_TIMEOUT_S / 2, skip_missing=skip_missing)
+            return self._calls.exit_code_of(container, argv, timeout_s)
         except EngineError as error:
-            raise errors.operation_failed(f"cannot {what}", error) from None
+            raise self.classify(error) from None
+
+    def _names(self, kind: ObjectKind, filters: Filters = ()) -> list[str]:
+        return self._ask(f"list {kind}s", partial(self._calls.names, kind, filters))
 
     def describe(self) -> str:
         """Return the engine's name, version and endpoint as one line.
@@ -279,11 +343,13 @@ class Engine:
             self._clock_lead_s = clock.lead_s(self.endpoint, partial(self.info, "{{.SystemTime}}"))
         return self._clock_lead_s
 
-    def containers(self, *filters: Any, names: Collection[str] = ()) -> list[ContainerInfo]:
+    def containers(self, *filters: tuple[str, str], names: Collection[str] = ()) -> list[ContainerInfo]:
         """Inspect the containers that match all (key, value) *filters*, plus those called *names*."""
-        flags = [f"--filter={key}={value}" for key, value in filters]
-        listed = self.query("list containers", "container", "list", "--all", "--quiet", "--no-trunc", *flags)
-        return self.inspect_containers([*listed.split(), *names])
+        listed = self.inspect_containers(self._names("container", filters))
+        found = {one.id: one for one in listed}
+        known = {one.name for one in listed}
+        found |= {one.id: one for one in self.inspect_containers([one for one in names if one not in known])}
+        return list(found.values())
 
     def inspect_containers(self, references: Sequence[str]) -> list[ContainerInfo]:
         unique = {raw["Id"]: raw for raw in self.inspect("container", references)}
@@ -297,12 +363,11 @@ class Engine:
         return next((c for c in self._inspect_together(reference) if reference in (c.id, c.name)), None)
 
     def networks(self) -> list[NetworkInfo]:
-        listed = self.query("list networks", "network", "ls", "--quiet", "--no-trunc")
-        return [NetworkInfo.parse(raw) for raw in self.inspect("network", listed.split())]
+        return [NetworkInfo.parse(raw) for raw in self.inspect("network", self._names("network"))]
 
     def volumes(self, label: str, names: Collection[str] = ()) -> dict[str, Mapping[str, str]]:
         """Return the labels of the volumes that have *label* or one of the *names*, by name."""
-        listed = self.query("list volumes", "volume", "ls", "--quiet", f"--filter=label={label}").split()
+        listed = self._names("volume", [("label", label)])
         wanted = sorted({*listed, *names})
         # Podman prints nothing if any of several is missing.
         batches = [[name] for name in wanted] if self.is_podman else [wanted]
@@ -365,15 +430,14 @@ class Engine:
             return self.run("image", "inspect", f"--platform={platform}", "--format={{.Id}}", "--", reference)
         return None
 
-    def inspect(self, kind: str, references: Sequence[str]) -> list[dict[str, Any]]:
+    def inspect(self, kind: ObjectKind, references: Sequence[str]) -> list[dict[str, Any]]:
         """Return the parsed `inspect` output for containers, images, networks or volumes, in one call.
 
         Missing objects are skipped.
         """
         if not references:
             return []
-        text = self.query(f"inspect {kind}s", kind, "inspect", "--", *references, skip_missing=True)
-        return json.loads(text.strip() or "[]") or []
+        return self._ask(f"inspect {kind}s", partial(self._calls.inspect, kind, references))
 
     def exits(self, container_id: str) -> list[ContainerExit]:
         """Return a container's past exits with their times and exit codes, oldest first.

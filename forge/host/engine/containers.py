@@ -6,9 +6,10 @@ import json
 import math
 import os
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from forge.errors import ForgeError, Interrupted, OperationFailed
@@ -144,7 +145,7 @@ def _start_again(engine: Engine, observed: Observed, policy: str | None) -> None
             _set_policy(engine, observed.id, policy)
         if container.status == "paused":
             return
-    engine.run("container", "start", observed.id)
+    engine.start_container(observed.id)
 
 
 def written_files(engine: Engine, observed: Observed, *, with_temporary: bool = False) -> list[str]:
@@ -153,10 +154,9 @@ def written_files(engine: Engine, observed: Observed, *, with_temporary: bool = 
     if container is None:
         return []
     try:
-        lines = engine.run("container", "diff", container.id).splitlines()
+        changed = engine.changed_paths(container.id)
     except EngineError:  # a container that is being removed, or whose layer is damaged
         return []
-    changed = [line[2:] for line in lines if line.startswith(("A ", "C "))]
     copied = json.loads(container.labels.get(FILES, "[]"))
     return with_data(
         changed,
@@ -227,13 +227,12 @@ def force_remove(engine: Engine, container_id: str, *, with_volumes: bool = True
     if engine.is_podman:  # `podman rm --force` would wait 10 s for SIGTERM to work
         with suppress(EngineError):
             graceful_stop(engine, container_id, 0)
-    flags = ["--force", "--volumes"] if with_volumes else ["--force"]
-    _retry(engine, ["container", "rm", *flags, container_id], _REMOVE_S)
+    _retry(partial(engine.remove_container, container_id, with_volumes=with_volumes), _REMOVE_S)
 
 
 def graceful_stop(engine: Engine, container_id: str, grace_s: float) -> None:
     """Stop a container with its stop signal, and with SIGKILL after *grace_s* (rounded up to seconds)."""
-    engine.run("container", "stop", "-t", str(math.ceil(grace_s)), container_id, timeout_s=grace_s + 60.0)
+    engine.stop_container(container_id, math.ceil(grace_s))
 
 
 def terminate(engine: Engine, container: ContainerInfo, grace_s: float | None) -> str:
@@ -260,18 +259,18 @@ def _set_policy(engine: Engine, container_id: str, policy: str) -> None:
 
     Docker rejects updates while the process exits, which a crash loop does constantly.
     """
-    _retry(engine, ["container", "update", "--restart", policy, container_id], _UPDATE_S)
+    _retry(partial(engine.set_restart_policy, container_id, policy), _UPDATE_S)
 
 
-def _retry(engine: Engine, args: Sequence[str], within_s: float) -> None:
-    """Repeat a docker or podman subcommand until it succeeds or its container is gone.
+def _retry(change: Callable[[], None], within_s: float) -> None:
+    """Repeat a change of a container until it succeeds or the container is gone.
 
     After *within_s* seconds, the last EngineError is raised.
     """
     deadline = time.monotonic() + within_s
     while True:
         try:
-            engine.run(*args)
+            change()
         except EngineError as error:
             if error.not_found:
                 return
@@ -316,7 +315,7 @@ def _prepare_mount(mount: Mount, service: ServiceResource, host_user: HostUser) 
 
 def _start(engine: Engine, container_id: str, service: ServiceResource) -> None:
     try:
-        engine.run("container", "start", container_id)
+        engine.start_container(container_id)
     except EngineError as error:
         raise _cannot_start(engine, service, error) from None
 
@@ -353,7 +352,7 @@ def _cannot_start(engine: Engine, service: ServiceResource, error: EngineError) 
         )
     why = EngineError(errors.redact(error.message, service.env.values())).reason
     if service.address and any(text in why for text in ("ddress already in use", "already allocated")):
-        attached = engine.containers(("network", service.network_name))
+        attached = engine.containers(("network", service.network_name or "bridge"))
         holder = next((c.name for c in attached if c.is_up and c.address == service.address), None)
         why = f"its address {service.address} is taken" + (f" by container {holder}" if holder else "")
     hint = "correct the service in forge.yaml, or its image"

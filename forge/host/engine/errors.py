@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
-from forge.errors import NotOurs, OperationFailed, ToolMissing
+from forge.errors import Interrupted, NotOurs, OperationFailed, ToolMissing
 from forge.host.engine.labels import Labels, owner_of
 from forge.plan.resources import Secret
 from forge.spec.redaction.logs import LogRedactor
@@ -109,6 +109,10 @@ def unreachable(runtime: str, endpoint: str, why: str) -> ToolMissing:
         hint = "start Docker (`sudo systemctl start docker`, or Docker Desktop), or use --runtime embedded"
     what = f"cannot reach a container engine at {endpoint}"
     return ToolMissing(UNREACHABLE, what, why=why, hint=hint, changed=False)
+
+
+def interrupted(runtime: str) -> Interrupted:
+    return Interrupted("FG0308", f"{runtime} was interrupted", signal_number=2)
 
 
 def connection_lost(endpoint: str, why: str) -> OperationFailed:

@@ -93,7 +93,7 @@ def probe(
         if check.type is ProbeType.IMAGE:
             return ProbeResult(ok=False, detail="the image has no HEALTHCHECK")
         if check.type is ProbeType.EXEC:
-            code = engine.exec(observed.id, check.command, check.timeout_s + _CLIENT_START_S).code
+            code = engine.exit_code_of(observed.id, check.command, check.timeout_s + _CLIENT_START_S)
             if code is None:
                 return probes.timeout_result(check.timeout_s)
             return ProbeResult(ok=code == 0, detail=f"exit code {code}")
@@ -133,8 +133,7 @@ def with_image_check(engine: Engine, observed: Observed, check: HealthCheck) -> 
 
 def start_limit_s(container: ContainerInfo) -> float:
     """Return for how long after its start the engine may call a container `starting`, or 0 if it is not."""
-    health = container.state.health
-    is_starting = container.status == "running" and health is not None and health.status == "starting"
+    is_starting = container.status == "running" and container.state.health == "starting"
     return _patience_s(container) if is_starting else 0.0
 
 

@@ -5,12 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
-
-from forge.threads import IMPORT_LOCK
-
-if TYPE_CHECKING:
-    from python_on_whales.components.container.models import ContainerState, NetworkInspectResult
+from typing import Any, NamedTuple
 
 _PODMAN_STATUS = {
     "stopped": "exited",
@@ -33,6 +28,61 @@ class PublishedPort:
     bind: str
     host: int
     container: int
+
+
+class ContainerState(NamedTuple):
+    """A container's process. Times are Unix seconds, and `health` is the engine's own verdict, or ""."""
+
+    pid: int
+    exit_code: int
+    error: str
+    oom_killed: bool
+    started_at: float | None
+    finished_at: float | None
+    health: str
+
+    @classmethod
+    def parse(cls, raw: Mapping[str, Any]) -> ContainerState:
+        return cls(
+            raw.get("Pid") or 0,
+            raw.get("ExitCode") or 0,
+            raw.get("Error") or "",
+            bool(raw.get("OOMKilled")),
+            _unix_time(raw.get("StartedAt")),
+            _unix_time(raw.get("FinishedAt")),
+            (raw.get("Health") or {}).get("Status") or "",
+        )
+
+
+class NetworkEndpoint(NamedTuple):
+    """A container's place on one network. The `fixed` addresses are those that it gets at every start."""
+
+    network_id: str
+    mac_address: str
+    ip_address: str
+    ip_prefix_length: int
+    gateway: str
+    global_ipv6_address: str
+    global_ipv6_prefix_length: int
+    ipv6_gateway: str
+    fixed_ipv4: str
+    fixed_ipv6: str
+
+    @classmethod
+    def parse(cls, raw: Mapping[str, Any]) -> NetworkEndpoint:
+        fixed = raw.get("IPAMConfig") or {}
+        return cls(
+            raw.get("NetworkID") or "",
+            raw.get("MacAddress") or "",
+            raw.get("IPAddress") or "",
+            raw.get("IPPrefixLen") or 0,
+            raw.get("Gateway") or "",
+            raw.get("GlobalIPv6Address") or "",
+            raw.get("GlobalIPv6PrefixLen") or 0,
+            raw.get("IPv6Gateway") or "",
+            fixed.get("IPv4Address") or "",
+            fixed.get("IPv6Address") or "",
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +116,7 @@ class ContainerInfo:
     restarts: int
     stopped_by_user: bool
     network_mode: str
-    networks: Mapping[str, NetworkInspectResult]
+    networks: Mapping[str, NetworkEndpoint]
     ports: tuple[PublishedPort, ...]
     volumes: Mapping[str, str] = field(default_factory=dict)
     image: str = ""
@@ -83,9 +133,6 @@ class ContainerInfo:
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> ContainerInfo:
-        with IMPORT_LOCK:
-            from python_on_whales.components.container.models import ContainerState, NetworkInspectResult
-
         state, settings = raw["State"], raw.get("NetworkSettings") or {}
         status = _PODMAN_STATUS.get(state["Status"], state["Status"])
         published = settings.get("Ports") if status in ("running", "paused") else None
@@ -94,7 +141,7 @@ class ContainerInfo:
             id=raw["Id"],
             name=raw["Name"].removeprefix("/"),
             status=status,
-            state=ContainerState(**state),
+            state=ContainerState.parse(state),
             labels=raw["Config"].get("Labels") or {},
             image_id=normalize_image_id(raw.get("Image") or ""),
             restart_policy=_restart_policy(raw["HostConfig"].get("RestartPolicy") or {}),
@@ -102,7 +149,7 @@ class ContainerInfo:
             stopped_by_user=bool(state.get("StoppedByUser")),
             network_mode=raw["HostConfig"].get("NetworkMode") or "",
             networks={
-                name: NetworkInspectResult(**n)
+                name: NetworkEndpoint.parse(n)
                 for name, n in (settings.get("Networks") or {}).items()
                 if n.get("NetworkID") != "bridge"  # Podman's placeholder for a disconnected container
             },
@@ -129,18 +176,17 @@ class ContainerInfo:
 
     @property
     def started_at(self) -> float | None:
-        return _unix_time(self.state.started_at)
+        return self.state.started_at
 
     @property
     def finished_at(self) -> float | None:
-        return _unix_time(self.state.finished_at)
+        return self.state.finished_at
 
     @property
     def address(self) -> str | None:
         """The current IP address, or the static one that a stopped container will get again."""
         for network in self.networks.values():
-            static = network.ipam_config.ipv4_address if network.ipam_config else None
-            if address := network.ip_address or static:
+            if address := network.ip_address or network.fixed_ipv4:
                 return address
         return None
 
@@ -174,7 +220,7 @@ class NetworkInfo:
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> NetworkInfo:
-        if "id" in raw:  # Podman; python-on-whales' model has no field for its subnets
+        if "id" in raw:  # Podman
             subnets = tuple(entry["subnet"] for entry in raw.get("subnets") or ())
             return cls(raw["id"], raw["name"], raw.get("labels") or {}, subnets)
         subnets = tuple(c["Subnet"] for c in (raw.get("IPAM") or {}).get("Config") or () if c.get("Subnet"))
@@ -215,12 +261,12 @@ def _manifest(descriptor: Mapping[str, Any]) -> tuple[str, str] | None:
     return (platform, descriptor["digest"]) if platform else None
 
 
-def _unix_time(instant: datetime | None) -> float | None:
+def _unix_time(text: str | None) -> float | None:
     """Convert an engine's timestamp to Unix time, or to None if it means "never".
 
     Engines report "never" as Go's zero time, in the year 1.
     """
-    return None if instant is None or instant.year == 1 else instant.timestamp()
+    return None if not text or text.startswith("0001-") else datetime.fromisoformat(text).timestamp()
 
 
 def _is_data_volume(mount: Mapping[str, str]) -> bool:

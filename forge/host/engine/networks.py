@@ -158,7 +158,7 @@ def _remove(engine: Engine, network: NetworkInfo, name: str, owner: Owner | None
     reference = network.name if engine.is_podman else network.id
     while True:
         try:
-            engine.run("network", "rm", reference)
+            engine.remove_network(reference)
             return
         except EngineError as error:
             if error.not_found:

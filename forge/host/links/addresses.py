@@ -61,8 +61,8 @@ def may_move(container: ContainerInfo, networks: Collection[str]) -> bool:
 
 
 def _fixed_addresses(container: ContainerInfo, network: str) -> list[str]:
-    settings = container.networks[network].ipam_config if network in container.networks else None
-    return list(filter(None, (settings.ipv4_address, settings.ipv6_address))) if settings else []
+    endpoint = container.networks.get(network)
+    return list(filter(None, (endpoint.fixed_ipv4, endpoint.fixed_ipv6))) if endpoint else []
 
 
 def run_of(container: ContainerInfo) -> str:

@@ -34,7 +34,7 @@ def test_the_host_is_asked_again_only_for_other_names(wanted, calls):
 
 _HANGING_CLIENT = """#!/bin/sh
 case "$1 $2" in
-    "volume inspect" | "container list") cat; echo $$ > hanging; exec sleep 300 ;;
+    "volume inspect" | "container ls") cat; echo $$ > hanging; exec sleep 300 ;;
 esac
 """
 _EXIT_WHILE_OBSERVING = """

@@ -156,7 +156,7 @@ def assert_cluster_works(engine, env, kind, make_lab):
     (node,) = engine.containers()
     assert qualify(IMAGE) in engine.exec(node.id, ("ctr", "-n", "k8s.io", "images", "ls", "-q")).out.split()
     forge("down")
-    assert (engine.containers(), engine.client.volume.list()) == ([], [])
+    assert (engine.containers(), engine.run("volume", "ls", "--quiet").split()) == ([], [])
 
 
 @pytest.mark.kind
