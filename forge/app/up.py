@@ -199,7 +199,8 @@ def up(
         if not (is_whole and outcome.is_complete and has_moved_a_capture(prepared, applied)):
             return applied, outcome
         listener.note("a captured address has changed during this run, so its readers are updated too")
-        request = replace(request, replace=(), rebuild=False, repeats_one_offs=False, known_state=None)
+        # The flags were meant for the first plan, which is the one that the user could review.
+        request = replace(request, replace=(), rebuild=False, repeats_one_offs=False, deletes_data=False)
         prepared = _prepare(lab, lab.store.read(), listener.note, request)
         return as_one_run((applied, outcome), _apply(prepared, listener, cancel, request, command))
 
