@@ -1,4 +1,4 @@
-"""Forge's daily commands on six Compose services, beside Docker Compose and the last release.
+"""Forge's daily commands on 6 and 48 Compose services, beside Docker Compose and the last release.
 
 It starts an engine of its own, so run it as root after `make real-tools`:
 
@@ -17,6 +17,7 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
+from itertools import product
 from pathlib import Path
 
 from tests.forge.kit.compose import box_image, compose_environ
@@ -58,8 +59,9 @@ def main() -> None:
     home = docker_engine.start(current=True)
     try:
         box_image(home.engine, IMAGE)
-        with tempfile.TemporaryDirectory() as folder:
-            times = measure(Path(folder), home.engine.environ())
+        for copies, rounds in ((1, ROUNDS), (8, 3)):
+            with tempfile.TemporaryDirectory() as folder:
+                report(copies, measure(Path(folder), home.engine.environ(), copies, rounds))
         with tempfile.TemporaryDirectory() as folder:
             measure_attach(Path(folder), home.engine.environ())
         for megabytes in (20, 200):
@@ -67,17 +69,23 @@ def main() -> None:
                 measure_logs(Path(folder), home.engine.environ(), megabytes)
     finally:
         docker_engine.end(home)
-    print(f"{'command':14} {'time':>8} {'Compose':>8} {release.NEWEST:>8}")
+
+
+def report(copies: int, times: dict[tuple[str, str], list[float]]) -> None:
+    title = f"{copies * len(DEPENDENCIES)} services"
+    print(f"{title:14} {'time':>8} {'Compose':>8} {release.NEWEST:>8}")
     for command in COMMANDS:
         ours = times[command, "current"]
         ratios = [median_ratio(ours, times[command, peer]) for peer in ("Compose", "release")]
         print(f"{command:14} {statistics.median(ours):6.2f} s {ratios[0]:7.2f}x {ratios[1]:7.2f}x")
 
 
-def measure(folder: Path, engine_env: dict[str, str]) -> dict[tuple[str, str], list[float]]:
+def measure(
+    folder: Path, engine_env: dict[str, str], copies: int, rounds: int
+) -> dict[tuple[str, str], list[float]]:
     project = folder / "shop"
     project.mkdir()
-    (project / "compose.yaml").write_text(json.dumps({"services": services()}))
+    (project / "compose.yaml").write_text(json.dumps({"services": services(copies)}))
     env = os.environ | engine_env | compose_environ(folder)
     env |= {"XDG_STATE_HOME": str(folder / "state"), "FORGE_RUNTIME": "docker"}
     env.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -94,7 +102,7 @@ def measure(folder: Path, engine_env: dict[str, str]) -> dict[tuple[str, str], l
         subprocess.run([sys.executable, "-m", "compileall", "-q", tree / "forge"], check=True)
     timed("release", "config init")
     times = defaultdict(list)
-    for _ in range(ROUNDS):
+    for _ in range(rounds):
         for program in ("Compose", *trees):
             for command, (of_forge, of_compose) in COMMANDS.items():
                 times[command, program].append(timed(program, of_forge if program in trees else of_compose))
@@ -163,14 +171,14 @@ def measure_logs(folder: Path, engine_env: dict[str, str], megabytes: int) -> No
     run(*compose, "down")
 
 
-def services() -> dict[str, object]:
+def services(copies: int = 1) -> dict[str, object]:
     found = {}
-    for name, needed in DEPENDENCIES.items():
-        found[name] = {
+    for copy, (name, needed) in product(range(copies), DEPENDENCIES.items()):
+        found[f"{name}{copy}"] = {
             "image": IMAGE,
             "command": ["busybox", "sh", "-c", "echo started; trap exit TERM; busybox sleep 900 & wait"],
             "healthcheck": {"test": ["CMD", "busybox", "true"], "interval": "1s"},
-            "depends_on": {other: {"condition": "service_healthy"} for other in needed},
+            "depends_on": {f"{other}{copy}": {"condition": "service_healthy"} for other in needed},
         }
     return found
 

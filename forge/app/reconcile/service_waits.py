@@ -23,6 +23,7 @@ from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Condition, Desired, Key, Need, Observed, Phase, Recorded, Verb
 from forge.spec.lifetime import Lifetime
+from forge.threads import parallel_map
 
 _PORT_PATIENCE_S = 15.0
 """The seconds to wait for a service to listen on its published ports, before warning that it does not.
@@ -31,6 +32,7 @@ Some services publish a port that they rarely use.
 """
 _MAKES_ANEW = (Verb.CREATE, Verb.REPLACE)
 _MAY_START = (Verb.START, Verb.UPDATE)
+_PORT_READERS = 8
 _UNDECLARED = (Lifetime.UNKNOWN, Lifetime.SERVER_OR_SETUP)
 
 
@@ -216,10 +218,26 @@ class ServiceWaits:
         observed = self._prepared.observed
         if any(map(self._has_started, names)):
             observed = self._host.observe_services(state.owner, names)
-        records = [self._as_left(observed[key], note) for key in names if key in observed]
+        found = [observed[key] for key in names if key in observed]
+        listened = parallel_map(self._has_listened, found, _PORT_READERS)
+        records = [
+            self._as_left(live, note, has_listened=has_listened)
+            for live, has_listened in zip(found, listened, strict=True)
+        ]
         self._journal.update_records(records)
 
-    def _as_left(self, live: Observed, note: Callable[[str], None]) -> Recorded:
+    def _earlier(self, key: Key) -> Recorded:
+        record = self._journal.state.resources[key]
+        return self._prepared.state.resources.get(key, record) if self._prepared.state else record
+
+    def _has_listened(self, live: Observed) -> bool:
+        if self._earlier(live.key).has_listened and self._planned.get(live.key) not in _MAKES_ANEW:
+            return True
+        # If the ports cannot be read, the service is assumed to listen. It may be a database, whose failure
+        # must not be tolerated like that of a repeated job.
+        return live.phase is Phase.RUNNING and self._host.listening_ports(live) != set()
+
+    def _as_left(self, live: Observed, note: Callable[[str], None], *, has_listened: bool) -> Recorded:
         """Return a service's record, updated with the evidence that tells a run-once job from a server.
 
         That evidence is whether the service has listened on a port, and whether this run leaves it running or
@@ -227,16 +245,9 @@ class ServiceWaits:
         job.
         """
         key = live.key
-        record = self._journal.state.resources[key]
-        earlier = self._prepared.state.resources.get(key, record) if self._prepared.state else record
+        earlier = self._earlier(key)
         service = next(one for one in self._prepared.desired_state.spec.spec.services if one.name == key.name)
-        has_listened = earlier.has_listened and self._planned.get(key) not in _MAKES_ANEW
-        if not has_listened and live.phase is Phase.RUNNING:
-            ports = self._host.listening_ports(live)
-            # If the ports cannot be read, the service is assumed to listen. It may be a database, whose
-            # failure must not be tolerated like that of a repeated job.
-            has_listened = ports is None or bool(ports)
-        record = replace(record, has_listened=has_listened)
+        record = replace(self._journal.state.resources[key], has_listened=has_listened)
 
         has_failed = live.phase is Phase.FAILED or (live.is_active and live.restarts > 0)
         if key in self._prepared.repeats and has_failed and not has_listened:

@@ -15,6 +15,7 @@ from forge.plan.network import sockets
 from forge.plan.values import Observed
 
 _TABLES = ("net/tcp", "net/tcp6")
+_NO_TCP6 = "TCP6: inuse 0\n"
 
 
 def listening_ports(engine: Engine, container: Observed) -> set[int] | None:
@@ -27,7 +28,12 @@ def listening_ports(engine: Engine, container: Observed) -> set[int] | None:
         ports: set[int] = set()
         for table in _TABLES:
             with suppress(OSError):
-                ports |= ports_in(Path(f"/proc/{container.pid}/{table}").read_text())
+                # Even an empty table takes 16 ms to read, and most containers have no IPv6 socket.
+                if (
+                    table == "net/tcp"
+                    or _NO_TCP6 not in Path(f"/proc/{container.pid}/net/sockstat6").read_text()
+                ):
+                    ports |= ports_in(Path(f"/proc/{container.pid}/{table}").read_text())
         return ports
     tables = engine.exec(container.id, ["cat", *(f"/proc/{table}" for table in _TABLES)]).out
     if "local_address" in tables:
