@@ -60,7 +60,7 @@ def remove(engine: Engine, owner: Owner) -> tuple[str, ...]:
             if cluster_owner == owner:
                 nodes.remove(engine, cluster)
         for network in _networks(engine, owner):
-            engine.run("network", "rm", network.id)
+            engine.remove_network(network.id)
     except EngineError as error:
         what = f"cannot remove the leftovers of environment {owner.environment}"
         raise operation_failed(what, error) from error

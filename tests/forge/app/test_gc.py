@@ -94,6 +94,8 @@ def test_which_containers_clusters_and_networks_go_with_an_orphan(monkeypatch, l
         networks=lambda: [SimpleNamespace(id="net", name="net", labels=labels)],
         volumes=lambda _: {},
         run=lambda *command, **_: removed.append(command[-1]),
+        remove_container=lambda container, **_: removed.append(container),
+        remove_network=removed.append,
         is_podman=False,
     )
     monkeypatch.setattr(nodes, "find", lambda _: {"dev": (node,)})

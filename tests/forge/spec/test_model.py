@@ -107,6 +107,7 @@ spec:
         - {type: manifest, namespace: web, path: .forge/a.yaml, images: [], patches: [], ignoreDifferences: [{group: apps, kind: Deployment, namespace: n, name: d, jsonPointers: [/spec/replicas]}]}
         - type: kustomize
           path: .forge/k
+          mayRegenerate: [session]
           images: [{name: a, newName: b, newTag: c, digest: "sha256:@SHA@"}]
           patches:
             - {path: .forge/p.yaml, options: {allowNameChange: true, allowKindChange: true}}

@@ -101,7 +101,7 @@ NOT_VARIED = {
     "capture": ("secret",),
     "wait": ("selector",),
     "helm": ("mayRegenerate",),
-    "kustomize": ("images", "patches"),
+    "kustomize": ("images", "patches", "mayRegenerate"),
     **dict.fromkeys(("manifest", "template-manifest", "url"), ("images", "patches", "namespace")),
     **dict.fromkeys(("namespace", "configmap", "secret", "deployment", "service"), ("labels", "annotations")),
 }
