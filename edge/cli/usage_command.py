@@ -17,7 +17,7 @@ from edge.cli.spend_store import StoreUnusable, configured_store, exchange, stor
 from edge.money.bill import is_shared, known_months, last_prefix, read_bill
 from edge.money.file_totals import daily_totals
 from edge.money.periods import day_of, month_before
-from edge.money.storage.connection import reading, scratch_copy
+from edge.money.storage.connection import is_missing, reading, scratch_copy
 from edge.money.storage.schema import has_table
 from edge.money.storage.usage_file import LAST_DAY, UsageFileError, months_in, totals_in
 from edge.money.transaction import receive
@@ -36,7 +36,7 @@ def show_usage(args: argparse.Namespace, config: Path) -> int:
         files = _distinct(args.usage_file)
     else:
         files = [configured_usage_file(config, os.environ)]
-        if not files[0].exists():
+        if is_missing(files[0]):
             sys.stderr.write(f"No usage has been saved in {files[0]} yet.\n")
     has_store = _has_had_store(files[0]) if args.usage_file else store_setting(config) is not None
     if len(files) == 1 and not has_store:
@@ -107,7 +107,7 @@ def _distinct(files: list[Path]) -> list[Path]:
     """
     distinct: list[Path] = []
     for file in files:
-        if not file.exists():
+        if is_missing(file):
             raise UsageFileError(f"{file} does not exist")
         if not any(map(file.samefile, distinct)):
             distinct.append(file)

@@ -72,7 +72,7 @@ def _without_state(entry: RegistryEntry, on_engine: int, *, is_reused: bool) -> 
     if location.has_moved(entry):
         standing = EnvironmentStatus.MOVED
         state_dir = str(location.new_home(entry) or entry.state_dir)
-    elif is_reused or not Path(entry.state_dir).is_dir():
+    elif is_reused or location.is_gone(entry.state_dir):
         standing = EnvironmentStatus.ORPHAN
     owner = Owner(entry.environment, entry.environment_id)
     return EnvironmentSummary(owner, standing, entry.runtime, state_dir, None, on_engine)

@@ -23,6 +23,7 @@ from forge.spec.lifetime import Lifetime
 from forge.stack.order.service_env import secret_path
 from forge.state import kept_data
 from forge.state.kept_data import KeptData
+from forge.state.location import is_gone
 from forge.state.model import State
 from forge.state.overrides import read_overrides
 from forge.threads import IMPORT_LOCK
@@ -101,7 +102,7 @@ def _reused(prepared: PreparedPlan) -> Iterator[_Reused]:
         if record is not None:
             given = _given_secrets(prepared, live.key)
             secrets = {name: one for name, one in record.secrets.get(live.id, {}).items() if name in given}
-            is_elsewhere = record.root != str(lab.root) and Path(record.root).exists()
+            is_elsewhere = record.root != str(lab.root) and not is_gone(record.root)
             is_in_use_here = prepared.state is not None and live.key in prepared.state.resources
             yield _Reused(live, record, secrets, record.root if is_elsewhere and not is_in_use_here else "")
 

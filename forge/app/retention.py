@@ -24,6 +24,7 @@ from forge.plan.services.volumes import (
 from forge.plan.values import Key, Observed, Plan, Recorded, RecordPhase
 from forge.state import kept_data
 from forge.state.kept_data import KeptData
+from forge.state.location import is_gone
 from forge.state.model import State
 
 
@@ -128,7 +129,7 @@ def _other_users(
 def _inherited(lab: LocatedLab, environment: str, retention: Retention) -> list[KeptData]:
     """Return the records of other folders whose volumes `down -v` may delete, as their folder is gone."""
     records = [one for one in kept_data.others(lab.state_dir) if one.environment == environment]
-    return [one for one in records if retention.takes_over or not Path(one.root).exists()]
+    return [one for one in records if retention.takes_over or is_gone(one.root)]
 
 
 def _record(lab: LocatedLab, state: State) -> KeptData:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import glob
 import json
 import shlex
+import stat
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
@@ -42,8 +43,8 @@ def require_home(state: State, state_dir: Path, *, for_down: bool) -> None:
     if home is None:
         return
     name = state.owner.environment
-    is_vacant = not home.exists()
-    is_linked_here = not is_vacant and home.samefile(state_dir)
+    is_vacant = is_gone(home)
+    is_linked_here = home.exists() and home.samefile(state_dir)
     is_at_home = has_lab(home, state.owner.environment_id)
     if not is_linked_here and (
         is_at_home or registry.is_linked_elsewhere(state.owner.environment_id, state_dir)
@@ -138,3 +139,11 @@ def recover_state(state_dir: Path) -> State | None:
             owner = Owner(entry.environment, entry.environment_id)
             return State(owner, runtime=entry.runtime, **entry.place()._asdict())
     return None
+
+
+def is_gone(folder: str | Path) -> bool:
+    """Whether a folder certainly does not exist. One that this user may not look at can still hold a lab."""
+    try:
+        return not stat.S_ISDIR(Path(folder).stat().st_mode)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError | NotADirectoryError)

@@ -174,7 +174,7 @@ def writing(file: Path) -> Iterator[sqlite3.Connection]:
 @contextmanager
 def reading(file: Path) -> Iterator[sqlite3.Connection | None]:
     """Yield a connection for reading the usage file, or None if the file is missing or still empty."""
-    if not os.path.lexists(file):
+    if is_missing(file):
         yield None
         return
     options = ""
@@ -206,6 +206,17 @@ def scratch_copy(file: Path) -> Iterator[sqlite3.Connection]:
             copy.execute("BEGIN")
             schema.create(copy)
             yield copy
+
+
+def is_missing(file: Path) -> bool:
+    """Return whether there is no such file. Raises UsageFileError if this user may not look for it."""
+    try:
+        file.lstat()
+    except PermissionError as error:
+        raise UsageFileError(f"{file} cannot be read: {error.strerror}") from None
+    except OSError:
+        return True
+    return False
 
 
 def is_writable(file: Path) -> bool:
