@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import ssl
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -85,6 +86,7 @@ class StoreConnection:
             "ssl_certfile": options.cert_file,
             "ssl_keyfile": options.key_file,
             "ssl_check_hostname": True,
+            "ssl_exclude_verify_flags": [ssl.VERIFY_X509_STRICT],  # `openssl req -x509` sets no key usage
         }
         self._pool = ConnectionPool.from_url(
             options.url,

@@ -20,6 +20,7 @@ from forge.errors import UsageError
 from forge.fault_run.curl_flags import PLAIN_GET, RequestShape
 from forge.host import command
 from forge.plan.network.no_proxy import exemptions
+from forge.tls import httpx_context
 
 Probe = Callable[[], None]
 TIMEOUT_S = 2.0
@@ -147,7 +148,7 @@ def url_probe(
         url = url.copy_with(host=address.host, port=address.port)
     # A transport of its own also keeps the client from using a proxy.
     limits = httpx.Limits(max_connections=None, max_keepalive_connections=0)
-    with httpx.HTTPTransport(limits=limits, verify=shape.is_verified) as transport:
+    with httpx.HTTPTransport(limits=limits, verify=shape.is_verified and httpx_context()) as transport:
         current_url = _following_port(lab, url) if may_move else lambda: url
         where = landing or Landing()
         current_timeout_s = timeout_s if callable(timeout_s) else lambda: timeout_s

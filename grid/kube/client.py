@@ -211,15 +211,8 @@ class KubeClient:
 
 
 async def _send(api: Any, method: str, url: str, **options: Any) -> aiohttp.ClientResponse:
-    """Send a request through the `kubernetes` library, and return the response with its body unread.
-
-    Version 36 of the library must be asked not to read the body, and version 37 wraps the response.
-    """
-    if client.__version__.startswith("36."):
-        response = await api.rest_client.request(method, url, _preload_content=False, **options)
-    else:
-        response = (await api.rest_client.request(method, url, **options)).response
-    return cast("aiohttp.ClientResponse", response)
+    """Send a request through the `kubernetes` library, and return the response with its body unread."""
+    return cast("aiohttp.ClientResponse", (await api.rest_client.request(method, url, **options)).response)
 
 
 async def connect(context: str = "", kubeconfig: str = "") -> KubeClient:
@@ -233,6 +226,7 @@ async def connect(context: str = "", kubeconfig: str = "") -> KubeClient:
 async def _load(context: str, kubeconfig: str) -> Any:
     settings = client.Configuration()
     settings.retries = None  # callers do their own backoff
+    settings.disable_strict_ssl_verification = True  # kubectl accepts a CA without key identifiers
     try:
         if context or kubeconfig:
             await config.load_kube_config(kubeconfig or None, context or None, client_configuration=settings)

@@ -30,20 +30,23 @@ class Leaf:
 
 
 class Authority:
-    """A CA whose files lie in *folder*."""
+    """A CA whose files lie in *folder*. A plain one has no key usage, like that of `openssl req -x509`."""
 
-    def __init__(self, folder: Path, name: str = "test-ca", *, path_length: int = 0) -> None:
+    def __init__(
+        self, folder: Path, name: str = "test-ca", *, path_length: int = 0, is_plain: bool = False
+    ) -> None:
         self._folder, self._chain = folder, b""
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         self.path = folder / f"{name}.crt"
-        certificate = (
+        builder = (
             _builder(self._name, self._name, self._key, days=20_000)
             .add_extension(x509.BasicConstraints(ca=True, path_length=path_length), critical=True)
-            .add_extension(_SIGNS_CERTIFICATES, critical=True)
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(self._key.public_key()), critical=False)
-            .sign(self._key, hashes.SHA256())
         )
+        if not is_plain:
+            builder = builder.add_extension(_SIGNS_CERTIFICATES, critical=True)
+        certificate = builder.sign(self._key, hashes.SHA256())
         self.path.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
 
     def delegate(self, name: str, permitted: str, *, ca: bool = True) -> Authority:

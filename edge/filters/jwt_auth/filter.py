@@ -237,9 +237,10 @@ def _issuer(options: IssuerOptions, context: FilterContext) -> Issuer:
 
 
 def _tls_context(ca_path: str | None, context: FilterContext) -> ssl.SSLContext:
-    if ca_path is None:
-        return ssl.create_default_context()
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if ca_path is None:
+        tls.load_default_certs()
+        return tls
     try:
         tls.load_verify_locations(cadata=context.files.read(ca_path, "ca_path").decode("ascii", "ignore"))
     except ssl.SSLError, ValueError:

@@ -22,6 +22,7 @@ from kubernetes.config.kube_config import KubeConfigLoader
 
 from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 from forge.host.kube.transport import CONNECT_TIMEOUT_S, KubectlTransport, proxy_for
+from forge.tls import client_context
 
 __all__ = ["CONNECT_TIMEOUT_S", "ContextApiClient", "connection_failure"]
 
@@ -53,10 +54,6 @@ class ContextApiClient(ApiClient):
             raise InvalidKubeconfig(str(error)) from None
         self.user_agent = "praxis-forge"
         self._tls = tls
-
-    def close(self) -> None:
-        super().close()  # type: ignore[no-untyped-call]
-        self.rest_client.pool_manager.clear()  # version 36 leaves its connections open
 
     def websocket_options(self) -> tuple[str, dict[str, Any]]:
         """Return the server's URL, and the arguments with which aiohttp connects as this client does."""
@@ -119,9 +116,7 @@ def _token(user: Mapping[str, Any]) -> str:
 
 
 def _tls_context(configuration: Configuration) -> ssl.SSLContext:
-    tls = ssl.create_default_context(cafile=configuration.ssl_ca_cert)
-    # Like Go, trust an intermediate CA, and accept certificates that lack key identifiers.
-    tls.verify_flags = tls.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+    tls = client_context(configuration.ssl_ca_cert)
     if not configuration.verify_ssl:
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         urllib3.disable_warnings(urllib3.exceptions.InsecureRequestWarning)

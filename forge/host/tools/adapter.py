@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import ssl
 import subprocess
 import tempfile
 import time
@@ -27,6 +26,7 @@ from forge.host.tools.generated_files import GeneratedFiles
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.tools import CommandResult, HttpResponse
+from forge.tls import client_context
 
 MAX_RESPONSE = 1024 * 1024
 
@@ -102,7 +102,7 @@ class LabTools:
         import httpx  # slow, and most commands download nothing
 
         try:
-            context = _tls_context(ca)
+            context = client_context(cadata=ca.decode("ascii") if ca else None)
             with (
                 httpx.Client(verify=context, timeout=timeout_s, trust_env=False) as client,
                 client.stream("GET", url) as response,
@@ -115,10 +115,6 @@ class LabTools:
                 return HttpResponse(response.status_code, body[:MAX_RESPONSE])
         except (httpx.HTTPError, httpx.InvalidURL, OSError, ValueError) as error:
             return HttpResponse(0, error=str(error) or type(error).__name__)
-
-
-def _tls_context(ca: bytes | None) -> ssl.SSLContext:
-    return ssl.create_default_context(cadata=ca.decode("ascii") if ca else None)
 
 
 def missing(program: str) -> ToolMissing:

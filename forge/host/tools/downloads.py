@@ -9,6 +9,7 @@ from pathlib import Path
 from forge import atomic
 from forge.errors import Interrupted, OperationFailed
 from forge.plan.interfaces.progress import Cancel
+from forge.tls import httpx_context
 
 MAX_DOWNLOAD = 64 * 1024 * 1024
 
@@ -46,7 +47,10 @@ def fetch(url: str, cancel: Cancel) -> bytes:
     try:
         with (
             httpx.Client(
-                follow_redirects=True, timeout=30.0, event_hooks={"request": [_https_only]}
+                verify=httpx_context(),
+                follow_redirects=True,
+                timeout=30.0,
+                event_hooks={"request": [_https_only]},
             ) as client,
             client.stream("GET", url) as response,
         ):

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 from grid.admin.affinity_keys import read_held
 from grid.admin.folder import AdminError, GridFolder
 from grid.contract import probe_ticket
+from grid.tls import system_context
 
 _TIMEOUT_S = 120.0  # a server may first have to load the model
 _CONNECT_S = 10.0
@@ -219,7 +220,7 @@ class EdgeClient:
                 if cast("ssl.SSLSocket", connection.sock).getpeercert(binary_form=True) == self.certificate:
                     return connection
                 connection.close()
-            return _opened(HTTPSConnection(parts.netloc, timeout=_CONNECT_S))
+            return _opened(HTTPSConnection(parts.netloc, timeout=_CONNECT_S, context=system_context()))
         except (OSError, HTTPException) as error:
             raise self._unreachable(error) from None
 

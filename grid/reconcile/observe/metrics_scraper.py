@@ -33,6 +33,7 @@ from grid.scoring.health import (
     record_probe,
 )
 from grid.scoring.signals import Signals
+from grid.tls import system_context
 
 log = logging.getLogger(__name__)
 # Larger pages are parsed in a thread. For smaller ones the hand-off costs more than parsing.
@@ -58,7 +59,7 @@ def session() -> aiohttp.ClientSession:
     the same pod.
     """
     return aiohttp.ClientSession(
-        connector=aiohttp.TCPConnector(limit=256, force_close=True),
+        connector=aiohttp.TCPConnector(limit=256, force_close=True, ssl=system_context()),
         cookie_jar=aiohttp.DummyCookieJar(),
         headers={"Accept-Encoding": "identity"},
         auto_decompress=False,

@@ -200,7 +200,7 @@ async def test_rotated_certificates_are_used_without_a_reload(tmp_path) -> None:
 async def test_tls_is_verified_and_the_log_names_why_it_fails(
     tmp_path, caplog, name, left_out, cause
 ) -> None:
-    authority, port = Authority(tmp_path), free_port()
+    authority, port = Authority(tmp_path, is_plain=True), free_port()
     leaf, own = authority.leaf(name, file="server"), authority.leaf("edge")
     files = (
         "--tls-cert-file",
@@ -224,7 +224,7 @@ async def test_tls_is_verified_and_the_log_names_why_it_fails(
 
 @pytest.mark.parametrize("scheme", ["redis", "rediss"])
 async def test_a_name_works_although_its_first_address_is_silent(tmp_path, scheme) -> None:
-    authority, port = Authority(tmp_path), free_port()
+    authority, port = Authority(tmp_path, is_plain=True), free_port()
     leaf = authority.leaf(NAME, names=(NAME,))
     flags = ("--tls-port", port, "--tls-cert-file", leaf.certificate, "--tls-key-file", leaf.key)
     with redis_server(tmp_path, *map(str, flags), "--tls-auth-clients", "no") as server:
