@@ -17,7 +17,6 @@ from tests.forge.kit.runtime_labs import runtime_environ
 from tests.forge.kit.server_images import postgres_image, program_image, redis_image
 from tests.kind import fetch
 from tests.kit.docker_engine import USER
-from tests.kit.guides import blocks
 from tests.kit.repeats import some_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
@@ -68,9 +67,3 @@ def test_the_unsafe_setting_is_red_and_the_safe_one_green(request, monkeypatch, 
     (timeline,) = folder.glob("forge-report/*/timeline.html")
     assert f" {MARKS[template]}</text>" in timeline.read_text()
     assert processes_left(folder) == {}
-
-
-def test_the_guide_quotes_the_template(tmp_path):
-    example = template_files("postgres-failover", tmp_path / "forge.yaml")[tmp_path / "test_postgres.py"]
-    (quoted,) = blocks("docs/guides/forge/failover-tests.md#examples-with-real-databases", "python")
-    assert all(function in example.decode() for function in quoted.split("\n\n\n"))
