@@ -65,7 +65,8 @@ class LabObservations:
 def items(found: LabObservations) -> Iterator[Item]:
     """Yield each cluster, workload, load balancer, forward and service with its health and active faults.
 
-    A fault's target is `faulted`. But if the fault leaves it running, as a delay does, a failure still shows.
+    A fault's target is `faulted`. But if the fault leaves it running, as a delay does, a failure still shows,
+    and its summary names the fault.
     """
     by_name = {fault.name: fault for fault in found.state.faults}
     by_target: dict[str, list[str]] = {}
@@ -74,6 +75,7 @@ def items(found: LabObservations) -> Iterator[Item]:
     listed = [*_clusters(found), *_services(found)]
     for item in (*listed, *_unlisted_targets(found, {item.id for item in listed})):
         names = tuple(by_target.get(item.id, ()))
+        outcomes = dict.fromkeys(by_name[name].mode.outcome for name in names)
         fault = by_name.get(item.id)
         if fault is not None:
             outcome = "killed" if fault.mode is FaultMode.KILL else fault.mode.outcome
@@ -86,8 +88,9 @@ def items(found: LabObservations) -> Iterator[Item]:
                 isolated=fault.mode is FaultMode.PARTITION,
             )
         elif names and item.health in _MAY_RUN and not item.has_ended:
-            outcomes = dict.fromkeys(by_name[name].mode.outcome for name in names)
             yield replace(item, health=ItemHealth.FAULTED, summary=", ".join(outcomes), faults=names)
+        elif item.health is ItemHealth.FAILING:
+            yield replace(item, summary=", ".join((item.summary, *outcomes)), faults=names)
         else:
             yield replace(item, faults=names)
 

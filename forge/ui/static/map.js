@@ -81,8 +81,14 @@ function tile(view, item, named, isTabStop = false) {
       ...selectable(view, item),
     },
     icon(item.drift.length && !named ? "drift" : item.health),
-    named && [html("span", {}, item.kind === "forward" ? item.id : item.name), item.drift.length > 0 && icon("drift"), html("small", {}, item.summary)],
+    named && [html("span", {}, tileName(item)), item.drift.length > 0 && icon("drift"), html("small", {}, item.summary)],
   );
+}
+
+// A workload, its Service and its forward often share a name.
+function tileName(item) {
+  if (item.kind === "loadBalancer") return `service/${item.name}`;
+  return item.kind === "forward" ? item.id : item.name;
 }
 
 function selectable(view, item) {

@@ -234,6 +234,18 @@ def test_a_timed_network_fault_marks_its_target_and_has_its_restore_beside_it(sc
     tab.misses("[aria-disabled]")
 
 
+def test_a_failing_service_still_names_its_network_fault(scene):
+    ready = scene.folder / "shared/ready"
+    with scene.lab.fault.partition("web", peers="east"):
+        ready.unlink()
+        try:
+            scene.tab.sees(item("service/web"), "failing, unhealthy, partitioned")
+        finally:
+            ready.touch()
+    scene.tab.sees(item("service/web"), "healthy, running")
+    scene.tab.misses("#totals .is-faulted")
+
+
 def test_a_server_that_stops_answering_greys_the_page(scene):
     os.kill(scene.server_pid, signal.SIGSTOP)
     try:
