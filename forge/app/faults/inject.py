@@ -11,7 +11,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 
 from forge.app.adapters import tool_images
-from forge.app.faults import pod_network, timer
+from forge.app.faults import pod_network
 from forge.app.faults.kind import FaultKind, FaultRequest, RestoreContext
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, refused
@@ -22,6 +22,7 @@ from forge.app.lab import LocatedLab, now, require_running
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.systems import system_of
+from forge.app.timer_process import timer_started
 from forge.errors import ForgeError, UsageError
 from forge.plan.faults.node_faults import node_faults
 from forge.plan.faults.records import (
@@ -91,7 +92,8 @@ def inject(  # noqa: PLR0913 - the options of every fault command
         def record(fault: Fault) -> Fault:
             return context.journal.add_fault(replace(fault, until=duration_s and now() + duration_s))
 
-        with timer.started(lab, [fault.name for fault in faults]) if duration_s else nullcontext():
+        names = [fault.name for fault in faults]
+        with timer_started(lab.config, lab.state_dir, names) if duration_s else nullcontext():
             injected = []
             for fault, (_, act) in zip(faults, injections, strict=True):
                 injected.append(record(replace(fault, at=now())))
@@ -151,7 +153,7 @@ def reinstate(
         active = {(fault.name, fault.at) for fault in context.state.faults}
         wanted = [fault for fault in earlier if (fault.name, fault.at) in active]
         timed = [fault.name for fault in wanted if fault.until is not None]
-        with timer.started(lab, timed) if timed else nullcontext():
+        with timer_started(lab.config, lab.state_dir, timed) if timed else nullcontext():
             for fault in wanted:
                 context.journal.add_fault(fault)
                 if fault.pod_traffic:

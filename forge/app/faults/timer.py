@@ -10,26 +10,22 @@ the timer has loaded would not fit those that a restore loads.
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-import forge
 from forge.app.faults.restore import end_faults
 from forge.app.lab import LabOptions, LocatedLab, now
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
+from forge.app.timer_process import MODULE
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.faults.records import Fault
 
-LOG: Final = "runtime/.fault-timer.log"
-_MODULE: Final = "forge.app.faults.timer"
 _POLL_S: Final = 0.5
 _SUSPENDED_POLL_S: Final = 2.0
 _RETRY_S: Final = 5.0
@@ -37,36 +33,6 @@ _ATTEMPTS: Final = 12
 _RESTORE: Final = "--restore"
 _HEAD_START_S: Final = 1.0
 """How long before a deadline the restoring process starts, because it takes time to load."""
-
-
-@contextmanager
-def started(lab: LocatedLab, names: Collection[str]) -> Iterator[None]:
-    """Start the background process that ends the named faults when their duration is over.
-
-    The process stays idle until the `with` block has ended, or until the calling process dies.
-    """
-    packages = filter(None, (str(Path(forge.__file__).parent.parent), os.environ.get("PYTHONPATH")))
-    try:
-        (lab.state_dir / LOG).parent.mkdir(mode=0o700, exist_ok=True)
-        with (lab.state_dir / LOG).open("ab") as log:
-            process = subprocess.Popen(
-                [sys.executable, "-P", "-m", _MODULE, str(lab.config), str(lab.state_dir), *names],
-                # The timer gets the whole environment, because forge.yaml may read any variable.
-                env={**os.environ, "PYTHONPATH": os.pathsep.join(packages)},
-                stdin=subprocess.PIPE,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-            )
-    except OSError as error:
-        raise OperationFailed(
-            "FG0828", "cannot start the fault's timer", why=str(error), changed=False
-        ) from error
-    try:
-        yield
-    finally:
-        # `communicate` closes the timer's stdin, which is its signal to begin, and later reaps the process.
-        threading.Thread(target=process.communicate, daemon=True).start()
 
 
 def end_expired(lab: LocatedLab, names: Collection[str], request: RunOptions = DEFAULTS) -> None:
@@ -115,7 +81,7 @@ def main(config: str, state_dir: str, *names: str) -> None:
     # This blocks until the injecting command closes the pipe, which happens when it has finished or died.
     sys.stdin.read()
     lab = LocatedLab(Path(config), Path(state_dir), LabOptions())
-    restore = [sys.executable, "-P", "-m", _MODULE, _RESTORE, config, state_dir, *names]
+    restore = [sys.executable, "-P", "-m", MODULE, _RESTORE, config, state_dir, *names]
     failures = 0
     while failures < _ATTEMPTS and (faults := _timed(lab, names)):
         wait_s = _seconds_left(faults) - _HEAD_START_S
