@@ -56,6 +56,7 @@ class Engine:
         self.is_podman = runtime == "podman"
         self.runtime: Literal["docker", "podman"] = "podman" if self.is_podman else "docker"
         self._host = f"unix://{socket}" if socket else None
+        self._context = ""
         self._has_responded = False
         self._clock_lead_s = 0.0
         self._inspect_together = BatchedCalls(self.inspect_containers)
@@ -90,21 +91,25 @@ class Engine:
     def endpoint(self) -> str:
         """The container engine's address, such as `unix:///var/run/docker.sock`.
 
-        For Podman without CONTAINER_HOST, it is the text "podman's default connection".
+        For Podman without CONTAINER_HOST, it is the text "podman's default connection". If the address
+        comes from Docker's current context, later commands name that context, so that `docker context use`
+        cannot send them to another engine than the socket calls.
         """
         if self.is_podman:
             return os.environ.get("CONTAINER_HOST") or "podman's default connection"
         if address := self._host or os.environ.get("DOCKER_HOST"):
             return address if "://" in address else f"tcp://{address}"
+        template = "{{.Endpoints.docker.Host}}\n{{.Name}}"
         try:
-            output = self._run_once(("context", "inspect", "--format={{.Endpoints.docker.Host}}"), _PING_S)
+            output = self._run_once(("context", "inspect", f"--format={template}"), _PING_S)
         except subprocess.TimeoutExpired:
             output = CommandOutput(None, "", f"no response within {_PING_S:g} s")
         if output.code != 0:
             raise errors.unreachable(
                 self.runtime, "the current docker context", EngineError(output.err).reason
             )
-        return output.out
+        address, _, self._context = output.out.partition("\n")
+        return address
 
     @cached_property
     def is_rootless(self) -> bool:
@@ -145,13 +150,16 @@ class Engine:
         return url.hostname
 
     def argv(self, *args: str) -> list[str]:
-        return [*self._client, *args]
+        context = ("--context", self._context) if self._context else ()
+        return [*self._client, *context, *args]
 
     def environ(self) -> dict[str, str]:
         """Return the variables that another program, such as kind, needs in order to use this engine.
 
-        That is DOCKER_HOST if the engine was given an explicit socket, and otherwise nothing.
+        That is DOCKER_HOST for an explicit socket, or DOCKER_CONTEXT if a context chose the engine.
         """
+        if self._context:
+            return {"DOCKER_CONTEXT": self._context}
         return {"DOCKER_HOST": self._host} if self._host else {}
 
     def client_environ(self) -> dict[str, str]:

@@ -1,6 +1,8 @@
 """Finding the engine, and the errors for one that is missing, silent or broken."""
 
+import os
 import socket
+import subprocess
 
 import pytest
 
@@ -114,6 +116,19 @@ def test_the_current_context_is_used(docker, monkeypatch):
     engine, version = Engine(), docker.get("/version")
     assert engine.endpoint == f"unix://{docker.socket_path}"
     assert f"{version['Version']} (API {version['ApiVersion']})" in engine.describe()
+
+
+@pytest.mark.docker
+def test_commands_stay_with_the_socket_after_a_switch_of_context(docker, tmp_path, monkeypatch):
+    monkeypatch.delenv("DOCKER_HOST")
+    for name, path in (("near", docker.socket_path), ("dead", tmp_path / "dead")):
+        subprocess.run(["docker", "context", "create", name, f"--docker=host=unix://{path}"], check=True)
+    subprocess.run(["docker", "context", "use", "near"], check=True)
+    engine = Engine()
+    networks = {one.name for one in engine.networks()}
+    subprocess.run(["docker", "context", "use", "dead"], check=True)
+    assert set(engine.run("network", "ls", "--format={{.Name}}").split()) == networks
+    subprocess.run(["docker", "network", "ls"], env=os.environ | engine.environ(), check=True)
 
 
 @pytest.mark.docker
