@@ -70,9 +70,15 @@ def show_usage(args: argparse.Namespace, config: Path) -> int:
 
 
 def _pages(database: sqlite3.Connection, since: str, until: str, *, daily: bool) -> Iterator[Page]:
-    database.execute("BEGIN")  # so that all queries see the same requests
+    """Yield the report's pages, outside any transaction.
+
+    While one is open, a gateway cannot empty its log, and a pager may hold up the output for hours.
+    """
     for days in months_in([database], since, until) if daily else [(since, until)]:
-        yield totals_in(database, *days, daily=daily)
+        database.execute("BEGIN")  # so that a page's queries see the same requests
+        page = totals_in(database, *days, daily=daily)
+        database.execute("COMMIT")
+        yield page
 
 
 def _has_had_store(file: Path) -> bool:

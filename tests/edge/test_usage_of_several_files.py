@@ -1,6 +1,8 @@
 """`praxis-edge usage` sums the files of several gateways."""
 
 import json
+import subprocess
+import sys
 
 import pytest
 
@@ -58,3 +60,15 @@ def test_a_long_report_has_each_row_once(tmp_path, capfd, count):
     assert [tuple(line.split()[:2]) for line in lines[1:-1]] == wanted
     assert lines[-1].split()[:5] == ["TOTAL", "-", "-", "-", str(2 * len(wanted))]
     assert len(set(map(len, lines))) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form", [[], ["--json"]], ids=["table", "json"])
+def test_a_report_that_waits_for_its_pager_lets_the_log_be_emptied(tmp_path, form):
+    file = tmp_path / "usage.db"
+    add_usage(file, {UsageKey("2026-01-01", f"t{n}", "k", "m", False): Amounts(1) for n in range(3000)})
+    argv = [sys.executable, "-m", "edge", "usage", "--daily", *form, "--usage-file", file]
+    with subprocess.Popen(argv, stdout=subprocess.PIPE) as report:
+        assert report.stdout.read(1)
+        add_usage(file, {UsageKey("2026-01-02", "t", "k", "m", False): Amounts(1)})
+        assert (tmp_path / "usage.db-wal").stat().st_size == 0
