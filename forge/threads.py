@@ -8,6 +8,8 @@ from collections.abc import Callable, Hashable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 
+from forge import ctrl_c
+
 CANCEL_POLL_S = 0.1
 IMPORT_LOCK = threading.RLock()
 """The lock to hold for each import inside a function that a worker thread may call.
@@ -40,7 +42,11 @@ def parallel_map[T, R](function: Callable[[T], R], items: Sequence[T], workers: 
             raise
 
     with ThreadPoolExecutor(workers) as pool:
-        return list(pool.map(call, items))
+        try:
+            return list(pool.map(call, items))
+        except KeyboardInterrupt:
+            ctrl_c.pass_on()  # leaving the block waits for the running calls
+            raise
 
 
 def in_background[R](function: Callable[[], R], name: str | None = None) -> Future[R]:

@@ -1,10 +1,12 @@
 """Threads share a batched lookup, and never get an answer that is older than their question."""
 
+import signal
 import threading
 
 import pytest
 
-from forge.threads import BatchedCalls, in_background
+from forge import ctrl_c
+from forge.threads import BatchedCalls, in_background, parallel_map
 from tests.kit.eventually import eventually
 
 
@@ -30,3 +32,21 @@ def test_an_error_reaches_its_caller_and_no_later_one():
     with pytest.raises(ZeroDivisionError):
         batched(0)
     assert batched(2) == 0.5
+
+
+def test_ctrl_c_reaches_the_calls_of_a_parallel_map():
+    is_interrupted, both_block = threading.Event(), threading.Barrier(2)
+
+    def block(_):
+        with ctrl_c.calling(is_interrupted.set):
+            if both_block.wait() == 0:
+                signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+            is_interrupted.wait(30)
+
+    earlier = signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores it
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            parallel_map(block, [1, 2], 2)
+    finally:
+        signal.signal(signal.SIGINT, earlier)
+    assert is_interrupted.is_set()
