@@ -290,7 +290,7 @@ DIFF = r"""step/east/app/01-manifest
 
 step/east/app/02-secret
   ~ Secret NS/s
-      ~ data.v: "***" -> "***"
+      ~ data.v: (changed)
 
 step/east/app/03-helm
   ~ ConfigMap NS/a

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import Enum, auto
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
@@ -111,11 +111,11 @@ def _context(
 
 
 def _state_folders(context: Path, ignore_file: str) -> Iterator[str]:
-    """Yield the folders of a context that are some lab's `--state-dir`, unless the ignore file has them."""
-    for path in _paths(context, ignore_file):
-        folder, _, name = path.rpartition("/")
-        if folder and name == _STATE_MARKER and (context / folder / ".gitignore").exists():
-            yield folder
+    """Yield each lab's `--state-dir` in a context, unless the ignore file leaves out all of it."""
+    parents = {PurePosixPath(path).parent for path in _paths(context, ignore_file)}
+    for folder in sorted({one for parent in parents for one in (parent, *parent.parents) if one.name}):
+        if (context / folder / _STATE_MARKER).exists() and (context / folder / ".gitignore").exists():
+            yield str(folder)
 
 
 def _reject_copied_state(reference: str, recipe: BuildRecipe, parsed: BuildFile, builder: Builder) -> None:
