@@ -67,7 +67,7 @@ def describe(
                 *pair,
                 had_connection=had_lasting_connection(name, target, graph, looks),
                 may_be_hit=is_presumed_hit or _has_called_around(name, target, graph, looks),
-                has_called_during=is_presumed_hit or _has_called_during(name, target, graph, looks),
+                has_called_during=_has_called_during(name, target, graph, looks),
                 has_returned=is_back,
                 is_connected=any(
                     _activity(call, looks.later[-1]).open

@@ -116,7 +116,10 @@ def judge(so_far: TargetResult, seen: Round) -> TargetResult:
     """Return a target's result after one more outage."""
     affected = set(so_far.affected)
     if seen.has_hit or seen.has_target_crashed:
-        affected |= {one.name for one in seen.callers if one.had_connection or one.has_called_during}
+        affected |= {one.name for one in seen.callers if one.had_connection}
+        # A stopped target counts no calls, so a poller may have slept through the stop.
+        if seen.outage is not Outage.STOP:
+            affected |= {one.name for one in seen.callers if one.has_called_during}
     returned = frozenset(one.name for one in seen.callers if one.has_returned)
     result = replace(so_far, affected=frozenset(affected), returned=returned)
     reasons = _reasons_for_no_verdict(so_far, seen)

@@ -68,6 +68,18 @@ def judged(*rounds, target=DB):
             "recovered: recovered",
             Round([replace(OCCASIONAL, has_called_during=True, has_returned=True)]),
         ),
+        row(
+            "a poller that missed the refusal may have missed the stop too",
+            "recovered: recovered not-tested",
+            Round([WEB, replace(OCCASIONAL, has_returned=True)]),
+            Round([WEB, replace(POLLER, has_called_during=True, has_returned=True)], outage=Outage.STOP),
+        ),
+        row(
+            "a poller that met the refusal calls again after the stop",
+            "recovered: recovered recovered",
+            Round([WEB, replace(POLLER, has_called_during=True, has_returned=True)]),
+            Round([WEB, replace(POLLER, has_returned=True)], outage=Outage.STOP),
+        ),
         row("nobody calls again", "skipped: not-tested", Round([OCCASIONAL])),
         row("nobody meets the refusal", "skipped: not-tested", Round([WEB], has_hit=False)),
         row("one refusal of two is met", "recovered: recovered", Round([WEB]), Round([WEB], has_hit=False)),
