@@ -81,6 +81,15 @@ def describe(
     return [*found, *(Caller(*pair, silence=silence) for pair, silence in silences.items())]
 
 
+def exposed_to_a_stop(target: Target, graph: CallGraph, periodic: Collection[str]) -> set[str]:
+    """Return the callers that a stop may kill, even if they were silent around the refusal.
+
+    Those are the ones that keep running. A job, or one of the *periodic* parts, starts anew for each run.
+    """
+    running = graph.services_of(graph.parts.keys() - set(periodic))
+    return set(target.callers).intersection(running)
+
+
 def had_lasting_connection(caller: str, target: Target, graph: CallGraph, looks: Looks) -> bool:
     """Whether the caller has lost a connection that it keeps open.
 

@@ -269,7 +269,10 @@ class OutageRun:
 
     def _callers(self) -> list[Caller]:
         rig = self._rig
-        unseen = self._so_far.returned if self._is_stop else ()
+        unseen: set[str] = set()
+        if self._is_stop:
+            unseen = callers.exposed_to_a_stop(self._target, self._graph, self._judge.periodic)
+            unseen |= self._so_far.returned
         restarted = self._returned_before_restart
         found = []
         for caller in callers.describe(

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from forge.drill.callers import Looks, describe, had_lasting_connection, has_returned
+from forge.drill.callers import Looks, describe, exposed_to_a_stop, had_lasting_connection, has_returned
 from forge.drill.steady import Sample
 from forge.drill.targets import choose_targets
 from forge.plan.faults.calls import HOST, Call, CallActivity, CallSnapshot
@@ -120,6 +120,10 @@ def described(name, seen, unseen=()):
 def test_a_poller_that_was_hit_must_call_again(counts, unseen, stays_away):
     seen = looks("cron>db-1", *([count] for count in counts))
     assert described("cron", seen, unseen).stays_away == stays_away
+
+
+def test_a_stop_may_kill_each_caller_that_keeps_running():
+    assert exposed_to_a_stop(DB_1, GRAPH, periodic={"cron"}) == {"web", "worker"}
 
 
 def test_a_stop_does_not_hit_a_caller_that_has_moved_to_another_replica():

@@ -25,6 +25,29 @@ while not time.sleep(2):
         if os.path.exists("../stopped") and os.environ["MODE"] == "dies":
             time.sleep(9999)
 """
+RARE_POLLER = """
+import os, socket, time
+def await_file(name):
+    while not os.path.exists(name):
+        time.sleep(0.1)
+def poll():
+    socket.create_connection(("store", 7000)).close()
+await_file("../requests")
+while os.path.getsize("../requests") < 22:
+    poll()
+    time.sleep(0.2)
+await_file("../stopped")
+while os.environ["MODE"] == "fixed" and not time.sleep(1):
+    try:
+        poll()
+    except OSError:
+        pass
+time.sleep(9999)
+"""
+"""It calls until the middle of the baseline, and its next call meets the stop."""
+COUNTS_REQUESTS = WEB.replace(
+    "        ask()\n", "        ask()\n        open('../requests', 'a').write('.')\n"
+)
 SAYS_IT_STOPS = "import os, signal\nsignal.signal(15, lambda *_: (open('../stopped', 'w'), os._exit(0)))\n"
 
 
@@ -69,6 +92,16 @@ def test_a_poller_must_call_again_after_a_stop(tmp_path, mode, code):
     with lab_of(tmp_path, store=SAYS_IT_STOPS + STORE, worker=POLLER, mode=mode) as forge:
         drill(forge, URL, "--stop", "--hold=3s", "--recovery=5s", check=code)
         assert (pairs(forge)["worker"] == "recovered") == (code == 0)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("mode", "code", "outcome"), [("dies", 6, "did-not-reconnect"), ("fixed", 0, "not-tested")]
+)
+def test_so_must_a_poller_that_the_refusal_has_missed(tmp_path, mode, code, outcome):
+    with lab_of(tmp_path, SAYS_IT_STOPS + STORE, COUNTS_REQUESTS, RARE_POLLER, mode) as forge:
+        drill(forge, URL, "--stop", "--recovery=5s", check=code)
+        assert pairs(forge)["worker"] == outcome
 
 
 @pytest.mark.long
