@@ -75,7 +75,7 @@ def test_scenario_passes(lab, scenario):
     assert record.outcome.ok, transcript(record)
     assert len(record.outcome.steps) == len(scenario.steps)
     if scenario.name == "failover":
-        passed = {f"  ✓ {number}. {step.title}" for number, step in enumerate(record.outcome.steps, 1)}
+        passed = {f"✓ {step.title}" for step in record.outcome.steps}
         assert set(blocks("README.md", "text")[0].splitlines()) <= passed
     skipped = [step.title for step in record.outcome.steps if step.skipped]
     assert len(skipped) == (2 if scenario.name == "boundary" else 0), skipped

@@ -137,7 +137,9 @@ def test_the_readme(end):
     with tempfile.TemporaryDirectory(prefix="praxis-home-") as home:  # others cannot enter tmp_path
         install(Path(home), *ENDS[end])
         path = f"{home}/venv/bin:{os.defpath}:/usr/sbin"
-        user = User(Path(home), {"HOME": home, "PATH": path, "DOCKER_HOST": os.environ["DOCKER_HOST"]})
+        # DOCKER_HOST keeps the tests away from the machine's engine, and would stop `auto` from going on.
+        no_engine = {"DOCKER_HOST": os.environ["DOCKER_HOST"], "FORGE_RUNTIME": "embedded"}
+        user = User(Path(home), {"HOME": home, "PATH": path, **no_engine})
         walk_the_clusters(user)
         walk_the_drill(user)
         walk_the_fault_test(user)

@@ -4,6 +4,9 @@ import pytest
 
 from edge.filters.hop_headers import FORMER_CANDIDATE
 from edge.filters.provider_route.filter import BackendRoute, ProviderRoute
+from edge.filters.provider_route.spending import BackendBills
+from edge.routing.balancing.load import Load
+from tests.edge.kit.filter_bench import FilterHarness
 
 OF_0_12_0 = {"api": "vendor", "site": "vendor", "shared:site": "vendor"}
 BOTH = {"api": "vendor", "site": "own"}
@@ -28,6 +31,7 @@ def routes(backends):
 )
 def test_which_backend_gets_the_request(generated, written, asked, backend):
     table = routes(generated | written)
-    router = ProviderRoute(b"east", table, False, None, {}, routes(generated), None)
+    bills = BackendBills(FilterHarness().setup())
+    router = ProviderRoute(b"east", table, False, Load(), {}, routes(generated), bills)
     route_id = router._route_id(asked, b"", {FORMER_CANDIDATE: b"site"} if asked == "api" else {})
     assert (table[route_id][None]["m"].cluster if route_id else None) == backend
