@@ -136,6 +136,7 @@ def forget_charges(folder):
     """Leave what a release that did not itemise would have written."""
     with closing(sqlite3.connect(folder / "praxis.usage.db")) as database, database:
         database.execute("DELETE FROM charges")
+        database.execute("DROP TABLE itemised")
 
 
 @pytest.mark.parametrize(

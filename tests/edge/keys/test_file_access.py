@@ -19,6 +19,7 @@ OWNER, GATEWAY, TEAM = 61001, 61002, 61003
 REVOKE = f"""
 import encodings.utf_8_sig, os, pathlib
 from edge.cli import arguments, key_commands
+from edge.server import key_report
 args = arguments.build_parser().parse_args("key revoke alice --keys-file keys.json".split())
 os.setgroups([{TEAM}]), os.setgid({OWNER}), os.setuid({OWNER})
 key_commands.edit_keys(args, pathlib.Path("praxis.yaml"))
