@@ -201,10 +201,16 @@ def as_text(value: object) -> str:
     raise ValueError(f"is {what}; only strings, numbers and booleans can be substituted")
 
 
+def _unquoted(side: str) -> str:
+    text = side.strip()
+    return text[1:-1] if len(text) > 1 and text[0] == text[-1] and text[0] in "\"'" else text
+
+
 def evaluate_when(when: str, rendered: Callable[[str], str | None]) -> bool | None:
     """Evaluate a `when` condition: `a == b`, `a != b`, or a single value that must be `true`.
 
     Each side is rendered separately and stripped, so a value containing `==` cannot alter the comparison.
+    As in a shell, the quotes around a side are no part of it.
     Returns None if `rendered` does, meaning that a value is not known yet.
     """
     for sign in ("==", "!="):
@@ -213,6 +219,6 @@ def evaluate_when(when: str, rendered: Callable[[str], str | None]) -> bool | No
             one, other = rendered(left), rendered(right)
             if one is None or other is None:
                 return None
-            return (one.strip() == other.strip()) is (sign == "==")
+            return (_unquoted(one) == _unquoted(other)) is (sign == "==")
     whole = rendered(when)
     return None if whole is None else whole.strip() == "true"
