@@ -83,6 +83,7 @@ FILE_RULES: tuple[Callable[[Environment, Source, Files], Iterable[Problem]], ...
 USE_RULES: tuple[Callable[[Environment, Source, TemplateAnalysis], Iterable[Problem]], ...] = (
     templates.template_paths_resolve,
     templates.for_each_lists_are_valid,
+    templates.conditions_are_valid,
     captures.captures_precede_use,
     captures.stacks_have_no_cycles,
     step_order.steps_have_no_cycles,

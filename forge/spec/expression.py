@@ -201,18 +201,29 @@ def as_text(value: object) -> str:
     raise ValueError(f"is {what}; only strings, numbers and booleans can be substituted")
 
 
+class NoCondition(ValueError):
+    """A `when` is neither true nor false. The message never quotes it, because it may hold a secret."""
+
+    HELP = 'write one comparison, such as "${env:METRICS} == 1"'
+
+
+_FALSE = frozenset({"", "false", "0", "no", "off"})
+
+
 def _unquoted(side: str) -> str:
     text = side.strip()
     return text[1:-1] if len(text) > 1 and text[0] == text[-1] and text[0] in "\"'" else text
 
 
 def evaluate_when(when: str, rendered: Callable[[str], str | None]) -> bool | None:
-    """Evaluate a `when` condition: `a == b`, `a != b`, or a single value that must be `true`.
+    """Evaluate a `when` condition: `a == b`, `a != b`, or a single value such as `true` or `false`.
 
     Each side is rendered separately and stripped, so a value containing `==` cannot alter the comparison.
     As in a shell, the quotes around a side are no part of it.
-    Returns None if `rendered` does, meaning that a value is not known yet.
+    Returns None if `rendered` does, meaning that a value is not known yet. Raises NoCondition.
     """
+    if when.count("==") + when.count("!=") > 1 or "&&" in when or "||" in when:
+        raise NoCondition("has more than one condition")
     for sign in ("==", "!="):
         left, found, right = when.partition(sign)
         if found:
@@ -221,4 +232,8 @@ def evaluate_when(when: str, rendered: Callable[[str], str | None]) -> bool | No
                 return None
             return (_unquoted(one) == _unquoted(other)) is (sign == "==")
     whole = rendered(when)
-    return None if whole is None else whole.strip() == "true"
+    if whole is None:
+        return None
+    if whole.strip() != "true" and whole.strip().lower() not in _FALSE:
+        raise NoCondition("is not true, false or a comparison with == or !=")
+    return whole.strip() == "true"

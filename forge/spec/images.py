@@ -11,7 +11,7 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import AfterValidator, BeforeValidator, Field, StrictBool, WithJsonSchema, model_validator
 
 from forge.spec.build_sources import BuildContext, BuildSecret, BuildSsh, ContextName
-from forge.spec.expression import as_text, evaluate_when
+from forge.spec.expression import NoCondition, as_text, evaluate_when
 from forge.spec.fields import (
     AbsolutePath,
     ContainerVariable,
@@ -91,8 +91,12 @@ def _restartable(pattern: str) -> str:
 
 def _is_wanted(when: str) -> bool | None:
     """Evaluate an image's `when`. Returns None if it is no condition, such as `yes` or a missing input."""
-    is_condition = when.strip() in ("true", "false", "") or "==" in when or "!=" in when
-    return evaluate_when(when, str) if is_condition and "${env:" not in when and "{{" not in when else None
+    if "${env:" in when or "{{" in when:
+        return None
+    try:
+        return evaluate_when(when, str)
+    except NoCondition:
+        return None
 
 
 def _condition(when: bool | str) -> bool | str:

@@ -11,13 +11,14 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, ClassVar, Protocol
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field
 
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
+from forge.spec.expression import as_text
 from forge.spec.fields import Duration, Flag, Integer, NonBlank, SpecModel
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
@@ -29,6 +30,9 @@ from forge.stack.template import Scope
 
 if TYPE_CHECKING:  # the model holds the step types
     from forge.spec.model import Environment
+
+# An input that is a whole value becomes a boolean if it is `true` or `false`.
+_BOOLEAN_AS_TEXT = BeforeValidator(lambda value: as_text(value) if isinstance(value, bool) else value)
 
 
 class BaseStep(SpecModel):
@@ -42,7 +46,7 @@ class BaseStep(SpecModel):
         default=0, description="Number of retries after a failure, 0 to 100."
     )
     timeout: Duration | None = Field(default=None, description="Total time limit of the step.")
-    when: NonBlank | None = Field(
+    when: Annotated[NonBlank, _BOOLEAN_AS_TEXT] | None = Field(
         default=None,
         description="Run only if this is true: `a == b`, `a != b`, or a single template.",
     )

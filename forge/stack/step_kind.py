@@ -24,7 +24,7 @@ from forge.plan.objects import CommandEdit
 from forge.plan.resources import Driver, StepResource
 from forge.plan.step_traits import has_passed, runs_a_command
 from forge.plan.values import PENDING, Change, Desired, Key, Observed, Phase, Recorded, Verb
-from forge.spec.expression import evaluate_when
+from forge.spec.expression import NoCondition, evaluate_when
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import render_static
 from forge.spec.stacks import ForEachStep, Step
@@ -334,5 +334,6 @@ def _is_skipped(step: Step, stack: str, cluster: Cluster) -> bool:
         "cluster": {"name": cluster.name, "properties": cluster.properties},
         "stack": {"name": stack},
     }
-    when = step.when
-    return when is not None and evaluate_when(when, lambda text: render_static(text, known)) is False
+    with suppress(NoCondition):  # validation reports it
+        return evaluate_when(step.when or "true", lambda text: render_static(text, known)) is False
+    return False

@@ -15,6 +15,7 @@ from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.files import Files
 from forge.spec.expression import (
     Expression,
+    NoCondition,
     TemplateSyntaxError,
     UndefinedPath,
     Unknown,
@@ -210,4 +211,7 @@ def render_service(service: Service, environment: Environment, facts: RuntimeFac
 
 def should_run(when: str | None, values: Scope) -> bool:
     """Evaluate a step's `when`; a step without one always runs. Raises TemplateFailed."""
-    return when is None or bool(condition(when, lambda text: render(text, values)))
+    try:
+        return when is None or bool(condition(when, lambda text: render(text, values)))
+    except NoCondition as error:
+        raise TemplateFailed("FG0130", f"the step's `when` {error}", hint=error.HELP) from None

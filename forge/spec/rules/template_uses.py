@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 from forge.spec.expression import (
+    NoCondition,
     TemplateSyntaxError,
     UndefinedPath,
     Unknown,
@@ -131,6 +132,7 @@ class TemplateAnalysis:
     """The template uses, captures and file writes that validation finds in a configuration.
 
     Attributes:
+        bad_conditions: Why a `when` is neither true nor false on some cluster, by its path.
         texts: The text of each template file by path, or None if the file is unreadable.
         steps: The number of steps analysed, counting each cluster and for-each item.
         complete: False if the analysis stopped at MAX_STEPS.
@@ -141,6 +143,7 @@ class TemplateAnalysis:
     writes: list[FileWrite] = field(default_factory=list)
     leaves: list[LeafUse] = field(default_factory=list)
     for_each_problems: list[ForEachProblem] = field(default_factory=list)
+    bad_conditions: dict[Path, str] = field(default_factory=dict)
     texts: dict[str, str | None] = field(default_factory=dict)
     steps: int = 0
     complete: bool = True
@@ -295,10 +298,11 @@ class _StackWalker:
             self._step(step, (*path, index), scope)
 
     def _step(self, step: Step, path: Path, scope: Scope) -> None:
-        never = (
-            step.when is not None
-            and evaluate_when(step.when, lambda text: render_static(text, scope)) is False
-        )
+        try:
+            never = evaluate_when(step.when or "true", lambda text: render_static(text, scope)) is False
+        except NoCondition as error:
+            self.found.bad_conditions[*path, "when"] = str(error)
+            never = False
         for at, text in templated_fields(step, path):
             if "{{" in text and (not never or at[len(path)] == "when"):
                 is_typed = at[len(path)] in step.TYPED and whole_property(text) is not None

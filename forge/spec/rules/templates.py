@@ -15,6 +15,7 @@ from forge.errors import Place
 from forge.spec.expression import (
     ROOTS,
     Expression,
+    NoCondition,
     TemplateSyntaxError,
     UndefinedPath,
     Unknown,
@@ -109,6 +110,11 @@ def for_each_lists_are_valid(_: Environment, source: Source, found: TemplateAnal
     for (path, reason), where in clusters.items():
         help_ = "make it a list under clusters[].properties"
         yield source.problem("FG0135", f"{_subject(where)} {reason}", path, help=help_)
+
+
+def conditions_are_valid(_: Environment, source: Source, found: TemplateAnalysis) -> Iterator[Problem]:
+    for path, reason in found.bad_conditions.items():
+        yield source.problem("FG0130", f"this `when` {reason}", path, help=NoCondition.HELP)
 
 
 def _subject(clusters: list[str]) -> str:

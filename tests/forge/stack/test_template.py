@@ -169,7 +169,6 @@ def test_a_rendered_path_is_validated_again(environment: Environment) -> None:
     [
         pytest.param(None, True, id="no condition holds"),
         pytest.param("{{ cluster.properties.ha }}", True, id="a truth"),
-        pytest.param("{{ cluster.name }}", False, id="a text that is not true"),
         pytest.param("{{ cluster.name }} == east", True, id="equal"),
         pytest.param("{{ cluster.name }} != east", False, id="not unequal"),
         pytest.param("west != {{ cluster.name }}", True, id="unequal"),
@@ -177,6 +176,12 @@ def test_a_rendered_path_is_validated_again(environment: Environment) -> None:
 )
 def test_when(when: str | None, expected: bool, values: dict[str, object]) -> None:
     assert should_run(when, values) is expected
+
+
+def test_a_value_that_is_neither_true_nor_false_stops_the_step():
+    with pytest.raises(TemplateFailed, match="is not true, false or a comparison") as raised:
+        should_run("{{ item }}", {"item": "hunter2"})
+    assert "hunter2" not in str(raised.value)
 
 
 def test_an_operator_inside_a_value_is_not_evaluated() -> None:

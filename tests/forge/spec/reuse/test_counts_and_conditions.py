@@ -42,6 +42,7 @@ def images(when, build):
         ('"${env:BUILD}"', "true", True),
         ("${env:BUILD}", "false", False),
         ("${env:BUILD}", "", False),
+        ("${env:BUILD}", "0", False),
         ("${env:BUILD} == 1", "1", True),
         ("${env:BUILD} == 1", "0", False),
     ],
@@ -50,7 +51,7 @@ def test_an_image_is_left_out_unless_its_condition_holds(when, build, is_kept):
     assert images(when, build) == (["app:1"] if is_kept else [])
 
 
-@pytest.mark.parametrize("build", ["yes", "1", "0"])
+@pytest.mark.parametrize("build", ["yes", "1", "True"])
 def test_a_value_that_is_no_condition_is_refused(build):
     with pytest.raises(ConfigErrors):
         images("${env:BUILD}", build)

@@ -128,6 +128,18 @@ def test_a_step_that_never_runs_on_a_cluster_need_not_resolve_there() -> None:
     assert len(told(f"{clusters}  stacks: {{s: {{steps: [{step.replace('== x', '!= z')}]}}}}\n")) == 1
 
 
+@pytest.mark.parametrize(
+    ("when", "is_valid"),
+    [
+        *((one, True) for one in ("true", "false", "'0'", "a == b", "'{{ cluster.name }} != b'")),
+        *((one, False) for one in ("'1'", "'yes'", "a = b", "a == b && c == d", "'{{ cluster.name }}'")),
+    ],
+)
+def test_when_must_be_true_or_false(when, is_valid):
+    problems = told(f"{CLUSTERS}  stacks: {{s: {{steps: [{{type: exec, command: [a], when: {when}}}]}}}}\n")
+    assert ["FG0130" in problem for problem in problems] == [True] * (not is_valid)
+
+
 def test_when_itself_must_resolve() -> None:
     step = "{type: exec, command: [a], when: '{{ cluster.properties.nope }} == x'}"
     assert len(told(f"{CLUSTERS}  stacks: {{s: {{steps: [{step}]}}}}\n")) == 1
