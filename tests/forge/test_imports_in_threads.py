@@ -1,6 +1,7 @@
 """Forge imports its adapters on first use, which is often in several threads at once."""
 
 import ast
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -112,7 +113,11 @@ spec: {services: [{name: web, command: [sleep, "60"]}]}
 
 def test_a_lab_without_clusters_is_planned_without_steps_faults_or_other_commands(tmp_path):
     (tmp_path / "forge.yaml").write_text(_ONE_SERVICE)
-    loaded = subprocess.check_output([sys.executable, "-c", _PLAN], cwd=tmp_path, text=True).split()
+    alone = {"PATH": os.environ["PATH"], "XDG_STATE_HOME": str(tmp_path / "host")}  # no other test's lab
+    alone["DOCKER_HOST"] = os.environ["DOCKER_HOST"]
+    loaded = subprocess.check_output(
+        [sys.executable, "-c", _PLAN], cwd=tmp_path, env=alone, text=True
+    ).split()
     assert "forge.kinds.service" in loaded
     unused = {"forge.stack.steps", "forge.stack.run", "forge.app.faults.kinds", "forge.cli.commands.fault"}
     assert unused.intersection(loaded) == set()
