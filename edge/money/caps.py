@@ -179,8 +179,11 @@ def paying_accounts(
     """Return the vendor accounts whose caps count the money that went to the upstream *paid*.
 
     These are the accounts that have paid it before, or else those configured for the matching upstreams.
+    An upstream's present account always counts it, so renaming an account does not reset its cap.
     """
     names = past_accounts.get(paid) or {configured[payee] for payee in matching_payees(paid, configured)}
+    if paid in configured:
+        names = names | {configured[paid]}
     return [Payer("account", name) for name in names if name]
 
 

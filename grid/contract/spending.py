@@ -32,7 +32,7 @@ class BackendSpending(Struct, frozen=True, omit_defaults=True):
     """What a provider gateway enforces at one backend, for all its models and all edges together.
 
     Attributes:
-        account: The name under which the backend's spend is booked: its site and its provider's name.
+        account: The account whose cap counts the backend's spend, as `SITE/PROVIDER`.
     """
 
     account: str

@@ -6,6 +6,7 @@ covers all models of a backend, so it becomes the cap of an account. A gateway's
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
@@ -26,21 +27,41 @@ def declared_tariffs(
     options: Options, configured: Mapping[tuple[str, str], Tariff], upstreams: Iterable[Upstream]
 ) -> Tariffs:
     """Return the tariffs that the topology's *upstreams* declare, by cluster and model."""
+    declaring = [upstream for upstream in upstreams if upstream.prices]
+    users = Counter((_api_name(each), prices.model) for each in declaring for prices in each.prices)
     tariffs: Tariffs = {}
-    for upstream in upstreams:
+    for upstream in declaring:
+        api = _api_name(upstream)
         for prices in upstream.prices:
             key = (upstream.name, prices.model)
             own = configured.get(key)
+            # Two providers of one model and key each have their own cap, so their spend must stay apart.
+            name = api if users[api, prices.model] == 1 else f"{api} {upstream.name}"
+            payee = Payee(prices.model, upstream_name(name, prices.model))
             if upstream.spending is None:
                 # A second payee for the model would take its spend away from the cap in `paid`.
                 if own is None and (ANY_EXTERNAL, prices.model) not in configured:
-                    tariffs[key] = _priced(options, upstream, prices)
+                    tariffs[key] = _priced(options, upstream, prices, payee)
             elif own is None or not own.account:  # a tariff has only one account
-                tariffs[key] = _capped(own or _priced(options, upstream, prices), upstream.spending)
+                tariffs[key] = _capped(own or _priced(options, upstream, prices, payee), upstream.spending)
     return tariffs
 
 
-def _priced(options: Options, upstream: Upstream, prices: Prices) -> Tariff:
+def _api_name(upstream: Upstream) -> str:
+    """Return the name under which an upstream's spend is booked.
+
+    A provider gateway names a backend by its site, URL and key's name, so that a renamed provider keeps its
+    spend. One whose URL or key changes keeps it too, through its account.
+    """
+    if upstream.spending is None:
+        return upstream.name
+    site = upstream.spending.account.partition("/")[0]
+    name = f"{site}/{upstream.address}{upstream.base_path}"
+    credential = upstream.credential
+    return name if credential is None else f"{name} {credential.secret}/{credential.key}"
+
+
+def _priced(options: Options, upstream: Upstream, prices: Prices, payee: Payee) -> Tariff:
     typed = structs.asdict(prices)
     model = typed.pop("model")
     spending = Spending(**typed)
@@ -52,7 +73,7 @@ def _priced(options: Options, upstream: Upstream, prices: Prices) -> Tariff:
     vendor = vendor_id(url)
     return Tariff(
         upstream.name,
-        Payee(model, upstream_name(upstream.spending.account if upstream.spending else upstream.name, model)),
+        payee,
         spending,
         PriceList(spending.typed_prices),
         budgets=read_budgets(options),

@@ -103,7 +103,8 @@ def test_what_is_reserved(held, added):
     [
         pytest.param(API, {}, {API, ACCOUNT}, id="an upstream and its account"),
         pytest.param(RELAY, {}, {RELAY}, id="no account"),
-        pytest.param(API, {API: {"old"}}, {API, Payer("account", "old")}, id="the account that paid keeps it"),
+        pytest.param(RELAY, {RELAY: {"old"}}, {RELAY, Payer("account", "old")}, id="the account that paid keeps it"),
+        pytest.param(API, {API: {"old"}}, {API, ACCOUNT, Payer("account", "old")}, id="a renamed account"),
         pytest.param(Payee("old", "api"), {}, {API, ACCOUNT}, id="a renamed model"),
         pytest.param(Payee("chat", "gone"), {}, {API, RELAY, ACCOUNT}, id="a removed upstream"),
         pytest.param(Payee("chat", ""), {}, {API, RELAY, ACCOUNT}, id="an unnamed upstream"),

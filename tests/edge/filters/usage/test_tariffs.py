@@ -4,12 +4,15 @@ import time
 
 import pytest
 
+from edge.filters.usage.declared import declared_tariffs
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.journal import Journal
 from edge.filters.usage.options import Options
 from edge.main import main
+from edge.money.caps import Spend, spend_by_scope
+from edge.money.prices.tariffs import Payer
 from grid.contract.spending import BackendSpending, Prices
-from grid.contract.topology import Upstream
+from grid.contract.topology import Upstream, UpstreamCredential
 
 
 @pytest.mark.parametrize(
@@ -20,6 +23,39 @@ def test_a_providers_prices_need_a_writable_usage_file(price, spending, needs_bo
     prices = (Prices("chat", price, price),)
     backend = Upstream("vendor", "127.0.0.1:1", "plaintext", prices=prices, spending=spending)
     assert Usage(Options(), Journal(None), time.time, {}, [backend]).needs_books() == needs_books
+
+
+def provider(name, address="api:443", secret="key", site="east"):
+    return Upstream(
+        f"backend-{name}",
+        address,
+        "plaintext",
+        credential=UpstreamCredential("bearer_token", secret, "token"),
+        prices=(Prices("chat", 1, 1),),
+        spending=BackendSpending(f"{site}/{name}", usd_per_month=5),
+    )
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "counted_usd"),
+    [
+        pytest.param([provider("a")], [provider("b")], [3], id="renamed"),
+        pytest.param([provider("a")], [provider("a", "new:443", "new")], [3], id="a new URL and key"),
+        pytest.param([provider("a")], [provider("b", address="new:443")], [0], id="replaced by another vendor"),
+        pytest.param([provider("a")], [provider("b", secret="new")], [0], id="replaced with another key"),
+        pytest.param([provider("a")], [provider("a", site="west")], [0], id="another site of the store"),
+        pytest.param([provider("a")], [provider("a"), provider("b")], [3, 0], id="a second cap on one key"),
+        pytest.param([provider("a"), provider("b")], [provider("a"), provider("b")], [3, 0], id="two caps"),
+        pytest.param([provider("a"), provider("b")], [provider("a")], [3], id="the second cap is removed"),
+    ],
+)  # fmt: skip
+def test_which_providers_count_what_the_first_one_spent(before, after, counted_usd):
+    day = "2027-01-15"
+    paid, *_ = declared_tariffs(Options(), {}, before).values()
+    tariffs = declared_tariffs(Options(), {}, after).values()
+    accounts = {each.payee: each.account for each in tariffs}
+    spend = spend_by_scope({(day, paid.payee): 3}, accounts, {paid.payee: {paid.account}}, day)
+    assert [spend.get(Payer("account", each.account), Spend()).month for each in tariffs] == counted_usd
 
 
 FULL_FORM = """
