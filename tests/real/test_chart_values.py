@@ -308,6 +308,26 @@ def test_every_object_names_its_namespace(tmp_path):
     }
 
 
+@pytest.mark.parametrize(
+    ("caps", "empty"),
+    [
+        ({}, ""),
+        ({"usdPerMonth": 0}, ""),
+        ({"usdPerMonth": None}, "usdPerMonth"),
+        ({"usdPerMonth": 5, "usdPerDay": None}, "usdPerDay"),
+    ],
+)
+def test_a_providers_empty_cap_is_refused(tmp_path, caps, empty):
+    admin(tmp_path, "init east")
+    spending = {"inputPrice": 1, "outputPrice": 1} | caps
+    values = {"provider": LASTING | {"replicas": 1}, "inferenceProviders": {"vendor": {"spending": spending}}}
+    if empty:
+        with pytest.raises(ValueError, match=f"inferenceProviders.vendor.spending.{empty} is empty"):
+            render(tmp_path, "east", values)
+    else:
+        assert render(tmp_path, "east", values)["InferenceProvider", "vendor"]["spec"]["spending"] == spending
+
+
 CAPPED = {"filter": "usage", "paid": {"m": {"input_price": 1, "output_price": 1, "usd_per_month": 3}}}
 LASTING = {"persistence": {"enabled": True}}
 STORE = {"config": {"store": {"url": "redis://redis:6379/0"}}}
@@ -335,6 +355,21 @@ def test_several_pods_need_a_store_for_a_limit_in_usd(usage, values, is_refused)
             rendered("edge", values)
     else:
         assert of_kind(rendered("edge", values), "StatefulSet")
+
+
+@pytest.mark.parametrize(
+    "usage",
+    [
+        {"usd_per_month": None},
+        {"paid": {"m": {"usd_per_month": None}}},
+        {"accounts": {"a": {"usd_per_day": 5, "usd_per_month": None}}},
+        {"upstreams": [{"cluster": "c", "model": "m", "spending": {"usd_per_month": None}}]},
+    ],
+)
+def test_an_empty_limit_in_the_usage_filter_is_refused(usage):
+    values = {"site": "a", "replicas": 1, "filters": [{"filter": "usage", **usage}], **LASTING}
+    with pytest.raises(ValueError, match="write `usd_per_month: 100`, or remove the line"):
+        rendered("edge", values)
 
 
 @pytest.mark.parametrize(

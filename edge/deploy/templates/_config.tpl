@@ -16,13 +16,20 @@
 {{- if or (le (int $pods) 1) (.Values.config).store }}true{{ end }}
 {{- end }}
 
-{{- /* "true" if the options of a usage filter have a cap or a budget. */}}
+{{- /*
+"true" if the options of a usage filter have a cap or a budget.
+
+Fails on a limit that is null: Helm reads an empty value as null, so the gateway could not refuse it.
+*/}}
 {{- define "gateway.limitsUsd" }}
 {{- $limits := concat (list .) (values (.paid | default dict)) (values (.accounts | default dict)) }}
 {{- range .upstreams }}{{ $limits = append $limits .spending }}{{ end }}
 {{- $amounts := list }}
 {{- range compact $limits }}
-{{- range $limit := list .usd_per_day .usd_per_month }}
+{{- range $name, $limit := pick . "usd_per_day" "usd_per_month" }}
+{{- if kindIs "invalid" $limit }}
+{{- fail (printf "%s in the usage filter is empty or null: write `%s: 100`, or remove the line for no limit" $name $name) }}
+{{- end }}
 {{- $amounts = concat $amounts (kindIs "map" $limit | ternary $limit (dict "all" $limit) | values) }}
 {{- end }}
 {{- end }}

@@ -40,6 +40,15 @@
 {{- $_ := mergeOverwrite $ref $given }}
 {{- end }}
 
+{{- /* Helm reads an empty value as null, so a forgotten amount would lift the cap. */}}
+{{- range $name, $provider := .Values.inferenceProviders }}
+{{- range $cap, $usd := pick (($provider).spending | default dict) "usdPerDay" "usdPerMonth" }}
+{{- if kindIs "invalid" $usd }}
+{{- fail (printf "inferenceProviders.%s.spending.%s is empty or null: write `%s: 100`, or remove the line for no limit" $name $cap $cap) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- $spec := dict "trust" .Values.trust "gatewayRefs" $refs }}
 {{- $_ := set $spec "tls" (dict "swimKeyRef" (dict "name" "grid-swim-key" "namespace" $namespace)) }}
 {{- /* A healthy server whose metrics cannot be read then still serves while no other is open. */}}
