@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import islice
@@ -23,15 +24,17 @@ _RETRY_S = 1.0
 
 
 class OwnerKeeper:
-    """Connects the `ResponseOwners` of the current configuration to its store or usage file."""
+    """Connects the `ResponseOwners` of the current configuration to its usage file and store."""
 
     def __init__(self, wall: Callable[[], float]) -> None:
         self._wall = wall
         self._owners = ResponseOwners()
-        self._place: StoreSettings | Path | None = None
+        self._place: tuple[StoreSettings | None, Path | None] = (None, None)
         self._records: OwnerRecords | None = None
         self._replaced: list[OwnerRecords] = []
         self._is_failing = False
+        self._is_refill_failing = False
+        self._refill_at = 0.0
         self._is_stopped = False
         self._is_due = asyncio.Event()
 
@@ -41,28 +44,29 @@ class OwnerKeeper:
             return
         self._owners = routers[0].owners
         file = next((each.journal.file for each in config.filters(Usage) if each.journal.file), None)
-        place = config.store[1].settings if config.store else file
+        place = (config.store[1].settings if config.store else None, file)
         if place != self._place:
             if self._records is not None:
                 self._replaced.append(self._records)
             self._place = place
-            if config.store is not None:
-                self._records = RecordsInStore(*config.store)
-            else:
-                self._records = None if file is None else RecordsInFile(file, self._wall)
+            in_file = None if file is None else RecordsInFile(file, self._wall)
+            self._records = in_file if config.store is None else RecordsInStore(*config.store, in_file)
+            self._is_due.set()
         self._owners.wake = None if self._records is None else self._is_due.set
 
     async def run(self) -> None:
         """Save and look up records as they come, and a last time after `stop`."""
         try:
             while not self._is_stopped:
+                has_work_later = self._owners.unsaved or isinstance(self._records, RecordsInStore)
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(_RETRY_S if self._owners.unsaved else None):
+                    async with asyncio.timeout(_RETRY_S if has_work_later else None):
                         await self._is_due.wait()
                 self._is_due.clear()
                 while self._replaced:
                     await self._replaced.pop().close()
                 await self._exchange(self._owners)
+                await self._refill()
             await self._exchange(self._owners)
         finally:
             if self._records is not None:
@@ -87,6 +91,24 @@ class OwnerKeeper:
             found = await self._ask(records, [], [record.response for record, _ in questions])
             for at, (record, tell) in enumerate(questions):
                 tell(owners.judge(record, None if found is None else found[at]))
+
+    async def _refill(self) -> None:
+        """Send the store the next records that it lacks. A page at a time, so that look-ups go on."""
+        if not isinstance(self._records, RecordsInStore) or time.monotonic() < self._refill_at:
+            return
+        try:
+            has_more = await self._records.refill(int(self._wall()))
+        except RecordsUnusable as error:
+            if not self._is_refill_failing:
+                log.warning("the owners of responses cannot refill the store", extra={"reason": str(error)})
+            self._is_refill_failing = True
+            has_more = False
+        else:
+            self._is_refill_failing = False
+        if has_more:
+            self._is_due.set()
+        else:
+            self._refill_at = time.monotonic() + _RETRY_S / 2
 
     async def _ask(
         self, records: OwnerRecords | None, new: list[Record], responses: list[bytes]

@@ -12,12 +12,14 @@ import yaml
 
 from edge.admin.secret_check import find_missing_secrets
 from edge.config.problems import ConfigRejected
+from edge.filters.grid_route.response_owners import record_of
 from edge.keys.key_store import create_key, list_keys, revoke_keys
 from edge.main import main
 from edge.money.periods import day_of
 from edge.money.runs import start_run
 from edge.money.shares import Item
 from edge.money.storage.usage_file import Amounts, UsageKey, writing
+from edge.server.owner_records import RecordsInFile
 from tests.edge.kit.redis_servers import PATIENT, USES_100, front, json_reply, quota_config, redis_server
 from tests.edge.kit.usage_files import add_usage
 from tests.kit.backends import backend
@@ -498,7 +500,9 @@ async def test_in_an_outage_each_gateway_spends_its_share_also_across_a_restart(
     assert len(service.api.received) == 8
 
 
-async def test_the_owner_of_a_response_is_known_at_every_gateway(service):
+async def serve_responses(service):
+    """Make the API answer with a response's ID, and give bob a key at the gateway b."""
+
     async def answer(_, wire):
         await wire.send(json_reply({"id": "resp_own"}))
 
@@ -506,6 +510,47 @@ async def test_the_owner_of_a_response_is_known_at_every_gateway(service):
     (service.folder / "b").mkdir()
     bob = {"tenant": "bob", "sha256": hashlib.sha256(b"bob").hexdigest()}
     (service.folder / "b/keys.json").write_text(json.dumps({"keys": [ACME, bob]}))
+
+
+@pytest.mark.parametrize("loss", ["emptied", "restored from before the response", "joined later"])
+async def test_a_store_gets_the_owners_of_responses_that_it_lacks(service, loss):
+    await serve_responses(service)
+    async with service.gateway("a", usd_per_month=None, is_alone=loss == "joined later") as first:
+        assert (await first.ask(path="/v1/responses")).status_code == 200
+        if loss != "joined later":
+            await soon(lambda: service.store.call("KEYS", "praxis:responses-sent:*"), "the file is sent")
+    if loss == "emptied":
+        service.store.call("FLUSHALL")
+    elif loss != "joined later":
+        (mark,) = service.store.call("KEYS", "praxis:responses-sent:*")
+        service.store.call("SET", mark, f"{int(time.time()) - 3600} 00 00")
+        service.store.call("DEL", *service.store.call("KEYS", "praxis:response:*"))
+    _, second = await service.start("ab", usd_per_month=None)
+    await soon(lambda: service.store.call("KEYS", "praxis:response:*"), "the owner is back")
+    for tenant, status in (("bob", 404), ("acme", 200)):
+        reply = await second.ask(tenant, path="/v1/responses", previous_response_id="resp_own")
+        assert reply.status_code == status
+
+
+async def test_a_running_gateway_refills_an_emptied_store_with_many_owners(service):
+    await serve_responses(service)
+    await service.start("a", usd_per_month=None, usage_file="usage.db")
+    for age_days, count in ((31, 10), (29, 1200)):
+        file = RecordsInFile(service.folder / "a/usage.db", lambda days=age_days: time.time() - days * 86_400)
+        await file.exchange([record_of(f"resp_{age_days}_{n}", "acme") for n in range(count)], [])
+        await file.close()
+
+    def owners():
+        return service.store.call("KEYS", "praxis:response:*")
+
+    for _ in range(2):
+        service.store.call("FLUSHALL")
+        await soon(lambda: len(owners()) == 1200, "the owners are back")
+    assert 0 < service.store.call("PTTL", owners()[0]) <= 86_400_000
+
+
+async def test_the_owner_of_a_response_is_known_at_every_gateway(service):
+    await serve_responses(service)
     first, second = await service.start("ab", usd_per_month=None)
     assert (await first.ask(path="/v1/responses")).status_code == 200
     await soon(lambda: service.store.call("KEYS", "praxis:response:*"), "the owner is recorded")
