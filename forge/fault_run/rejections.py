@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
+from dataclasses import replace
 from http import HTTPStatus
 
 from forge.api.observations import Request
@@ -17,6 +18,11 @@ class RateLimit(str):
 
 def are_rate_limited(failed: Collection[Request]) -> bool:
     return bool(failed) and all(has_status(one.detail, HTTPStatus.TOO_MANY_REQUESTS) for one in failed)
+
+
+def without_rate_limit(requests: Iterable[Request]) -> list[Request]:
+    """Return the requests as if each one with the status 429 had succeeded."""
+    return [replace(one, error="") if are_rate_limited([one]) else one for one in requests]
 
 
 def rate_limit(symptom: str) -> RateLimit:

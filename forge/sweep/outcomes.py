@@ -16,7 +16,7 @@ from forge.api.evidence import Recording, missed_rate, missing_evidence
 from forge.api.observations import FaultSpan, Request
 from forge.app.systems.base import OWN_LAB, System
 from forge.fault_run.outcome import Outcome
-from forge.fault_run.rejections import RateLimit, are_rate_limited, rate_limit
+from forge.fault_run.rejections import RateLimit, rate_limit, without_rate_limit
 from forge.fault_run.reset import LabSurvey, ResetMethod
 from forge.sweep.intervals import Interval
 from forge.sweep.selection import Experiment
@@ -179,14 +179,24 @@ def judge(
     missing = missing_evidence(recording) or missed_rate(recording)
     if missing:
         return row.with_notes(missing)
+    judged = _with_outcome(row, recording, hold_s, mask)
+    if judged.outcome is Outcome.DOWN and not experiment.is_outage_expected:
+        unlimited = replace(recording, requests=without_rate_limit(recording.requests))
+        if _with_outcome(row, unlimited, hold_s, mask).outcome is not Outcome.DOWN:
+            return row.with_notes(rate_limit("only requests with the status 429 show an outage"))
+    return judged
+
+
+def _with_outcome(row: Row, recording: Recording, hold_s: float, mask: verdicts.Mask) -> Row:
+    """Return *row* with the outcome of a round that has enough evidence, and after which the lab works."""
+    (span,) = recording.faults
+    requests = verdicts.with_held_as_failed(recording.requests, recording.faults)
     if not verdicts.failures(recording, None, lambda: mask):
         return replace(row, outcome=Outcome.UNAFFECTED)
     if not verdicts.failures(recording, math.inf, lambda: mask):
         return _with_needed_hold(_recovered(row, span, requests, hold_s), hold_s)
-    if not failed:
+    if all(request.ok for request in requests):
         return row.with_notes("no request was answered or failed during the fault; raise --hold")
-    if are_rate_limited(failed) and not experiment.is_outage_expected:
-        return row.with_notes(rate_limit("each failed request had the status 429"))
     return _with_needed_hold(replace(row, outcome=Outcome.DOWN), hold_s)
 
 

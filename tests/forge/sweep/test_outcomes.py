@@ -25,17 +25,18 @@ STEP_S = 0.25
 
 
 def recording(during, after="........", lapse=""):
-    """One request for each character: `.` succeeds, `x` fails, `h` hangs until the restore, ` ` is not sent."""
+    """One request for each character.
+
+    `.` succeeds, `x` fails, `l` gets a 429, `h` hangs until the restore, and ` ` is not sent.
+    """
     restored_at = len(during) * STEP_S
+    errors = {"x": ("refused",), "l": ("RequestFailed", "status 429")}
     requests = []
     for number, letter in enumerate(during + after):
         at = number * STEP_S
         if letter != " ":
-            requests.append(
-                Request(
-                    at, restored_at - at + 0.1 if letter == "h" else 0.01, "refused" if letter == "x" else ""
-                )
-            )
+            took_s = restored_at - at + 0.1 if letter == "h" else 0.01
+            requests.append(Request(at, took_s, *errors.get(letter, ())))
     span = FaultSpan("service/db", "kill service/db", 0, 0, restored_at, restored_at + 0.1, lapse)
     return Recording(requests, 0, len(during + after) * STEP_S, 1 / STEP_S, [span])
 
@@ -55,6 +56,10 @@ def recording(during, after="........", lapse=""):
         (recording(".h.h.h.h.h.h.h.h"), "down until restored", 6),
         (recording("xxxxxxxxxxxxxxxxxx........"), "down until restored", 18),
         (recording("................", "x" * 20 + "......"), "down until restored", 20),
+        (recording("................", "l" * 20 + "......"), "not judged", 20),
+        (recording("xx......llllllll", "ll......"), "not judged", 12),
+        (recording("xxxxxxxxxxxxxxxx", "ll......"), "down until restored", 18),
+        (recording("xlxlxlxlxlxlxlxl"), "down until restored", 16),
         (recording("hh"), "not judged", 0),
         (recording(" "), "not judged", 0),
         (recording(".       .       "), "not judged", 0),
