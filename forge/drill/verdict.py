@@ -12,10 +12,11 @@ from dataclasses import dataclass, replace
 from forge.drill.outcomes import Finding, Outage, PairOutcome, PairResult, TargetResult
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.rejections import RateLimit
+from forge.fault_run.wording import ATTACH_AGAIN
 
 _DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
 _ATTACH_AGAIN = (
-    "If that is a job, record it as one and drill again: praxis-forge detach && praxis-forge attach. "
+    f"If that is a job, record it as one and drill again: {ATTACH_AGAIN}. "
     "If it should keep running, it has a recovery bug"
 )
 

@@ -24,6 +24,7 @@ from forge.fault_run import health, rejections
 from forge.fault_run.health import Ailment, Restart
 from forge.fault_run.probes import Probe, RequestFailed, hint_for
 from forge.fault_run.rounds import Rounds
+from forge.fault_run.wording import ATTACH_AGAIN
 from forge.plan.readiness.lifetimes import IF_A_JOB, command_to_run
 from forge.plan.reports.status import LabStatus
 from forge.plan.values import Key, Phase
@@ -130,15 +131,15 @@ class Judge:
     def require_working(self) -> None:
         """Wait until the lab works before its first fault. Raises Unhealthy FG0940."""
         if problem := self.await_working():
-            raise _no_baseline(problem, self._rounds)
+            raise self._baseline_error(problem)
 
     def check_baseline(
         self, seconds: float, wait: Callable[[float], None] | None = None
     ) -> Sequence[Request]:
         """Send requests for this long to a lab that works, and return them. *wait* passes that time.
 
-        Raises Unhealthy FG0940 if one fails. Otherwise it records the lab's running services and jobs, and
-        from then on treats crashes of services as results of the faults.
+        Raises Unhealthy FG0940 if one fails, or if a service exits. Otherwise it records the lab's running
+        services and jobs, and from then on treats crashes of services as results of the faults.
         """
         began = self._sender.resume()
         (wait or hold)(seconds)
@@ -152,12 +153,23 @@ class Judge:
         else:
             problem = verdicts.failures(baseline, None, lambda: self.mask) if baseline.requests else ""
         if problem:
-            raise _no_baseline(problem, self._rounds)
+            raise self._baseline_error(problem)
         self._rounds.look_again()
+        # Only requests were checked above, and the first fault would be blamed for an earlier exit.
+        if self.timing.is_serial and (exited := _exited(self.ailments())):
+            raise self._baseline_error(self._describe(exited))
         self._has_baseline = True
         # A service that exits because its dependency is gone is a result of that fault.
         self._lab.expect_crash(*(service.name for service in self._lab.spec().services))
         return baseline.requests
+
+    def _baseline_error(self, problem: str) -> Unhealthy:
+        """Return the error for a lab that fails without a fault. In an attachment, a job may have ended."""
+        if self._rounds.system.traits.is_declared:
+            return _no_baseline(problem, self._rounds)
+        ended = ", ".join(one.name for one in _exited(self.ailments()) if one.exit_code == 0)
+        hint = f"{ended} exited with 0. If that is a job, record it as one and try again: {ATTACH_AGAIN}"
+        return _no_baseline(problem, self._rounds, hint if ended else "")
 
     def outlast(
         self,
@@ -374,8 +386,8 @@ def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
             return
 
 
-def _no_baseline(problem: str, rounds: Rounds) -> Unhealthy:
-    hint = hint_for(problem)
+def _no_baseline(problem: str, rounds: Rounds, hint: str = "") -> Unhealthy:
+    hint = hint or hint_for(problem)
     ended = rounds.facts.exited or rounds.services_in(Phase.COMPLETED)
     if ended and rounds.system.traits.is_declared:
         hint += f". If it needs what has exited, run {command_to_run(ended)}"

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from forge.app.systems.base import System
 from forge.render.edited_code import edit_warning
 
+ATTACH_AGAIN = "praxis-forge detach && praxis-forge attach"
 ENTRYPOINTS = "A killed or restarted service runs its entrypoint again, with any migration or reset in it."
 _NAMES_SHOWN = 3
 

@@ -144,6 +144,28 @@ def test_a_container_that_keeps_restarting_stops_a_drill_unless_it_exits_with_0(
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("is_command", [True, False], ids=["--command", "--url"])
+def test_a_migration_that_ends_during_the_baseline_is_no_finding(attached, tmp_path, is_command):
+    log = tmp_path / "log"
+    log.mkdir()
+    mount = {"volumes": [f"{log}:/log"]}
+    counts = WEB.replace("        ask()\n", "        ask()\n        open('/log/requests', 'a').write('.')\n")
+    migration = (
+        "import os, time\nopen('/log/requests', 'a')\n"
+        "while os.path.getsize('/log/requests') < 12:\n    time.sleep(0.1)\n"
+    )
+    port = free_port()
+    server = service(counts, ports=[f"127.0.0.1:{port}:8000"], **mount)
+    with attached(web=server, migrate=service(migration, **mount)) as project:
+        request = f"--command=curl -fsS http://127.0.0.1:{port}/" if is_command else URL
+        done = project("fault", "drill", request, *QUICK, check=6)
+        assert "migrate exited with 0. If that is a job" in done.stderr
+        project("detach")
+        project("attach")
+        drill(project, request, check=0)
+
+
+@pytest.mark.long
 def test_a_finding_names_every_service_that_shares_the_address(attached):
     vpn = service("import time; time.sleep(9999)", ports=[f"127.0.0.1:{free_port()}:8000"])
     with attached(vpn=vpn, web=service(WEB, "keeps", network_mode="service:vpn")) as project:
