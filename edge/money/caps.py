@@ -131,18 +131,32 @@ class Outage:
     Attributes:
         files: How many usage files share what was left; 0 if this one has never reached the store.
         spent: What this file has spent since the outage began.
+        reserved: What the requests that then ran at other gateways could still cost.
     """
 
     files: int
     spent: Mapping[Scope, Spend]
+    reserved: Mapping[Scope, Spend]
 
     def room(self, scope: Scope, caps: Caps, spend: Spend) -> float:
         """Return the USD left of this file's share. *spend* is all that it knows of, including `spent`."""
         if not self.files:
             return 0.0 if caps.has_cap else math.inf
-        own, others = self.spent.get(scope, Spend()), self.files - 1
-        if_all_did_so = Spend(spend.day + others * own.day, spend.month + others * own.month)
-        return if_all_did_so.room(caps) / self.files
+        own = self.spent.get(scope, Spend())
+        share = _equal_share(caps, spend, own, self.files)
+        reserved = self.reserved.get(scope)
+        if reserved is None or self.files == 1:
+            return share
+        # Running requests can take one gateway past its share. The others then share what those leave.
+        with_reserved = Spend(spend.day + reserved.day, spend.month + reserved.month)
+        return min(share, _equal_share(caps, with_reserved, own, self.files - 1))
+
+
+def _equal_share(caps: Caps, spend: Spend, own: Spend, files: int) -> float:
+    """Return the USD that each of *files* may still spend, if all have spent as much as *own*."""
+    others = files - 1
+    if_all_did_so = Spend(spend.day + others * own.day, spend.month + others * own.month)
+    return if_all_did_so.room(caps) / files
 
 
 def _left(cap: float | None, spent: float) -> float:

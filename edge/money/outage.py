@@ -1,9 +1,10 @@
 """The usage file's record of an outage of the store, during which it may spend a share of what was left.
 
-store_files  by key prefix, how many usage files the store last counted; 0 if this one has never reached it
-outage       by key prefix, what this file has booked since the outage began
+store_files      by key prefix, how many usage files the store last counted; 0 if this one never reached it
+outage           by key prefix, what this file has booked since the outage began
+outage_reserved  by key prefix, what the requests that then ran at other gateways could still cost
 
-Both are in the file, so that its workers spend one share together and a restart changes nothing. They are
+They are in the file, so that its workers spend one share together and a restart changes nothing. They are
 created on first use. Everything here blocks.
 """
 
@@ -13,7 +14,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from edge.money.caps import Costs, Outage, Reservation, Spend, settled
-from edge.money.shares import Item, Sharing, gains_from
+from edge.money.shares import Item, Sharing, gains_from, item_of
 from edge.money.storage.charges import Entries
 
 if TYPE_CHECKING:
@@ -21,12 +22,14 @@ if TYPE_CHECKING:
 
     from edge.money.prices.tariffs import Scope
 
+_DAILY_USD: Final = """(
+    prefix TEXT, kind TEXT, name TEXT, detail TEXT, day TEXT, usd REAL,
+    PRIMARY KEY (prefix, kind, name, detail, day)
+) WITHOUT ROWID"""
 _TABLES: Final = (
     "store_files (prefix TEXT PRIMARY KEY, files INTEGER) WITHOUT ROWID",
-    """outage (
-        prefix TEXT, kind TEXT, name TEXT, detail TEXT, day TEXT, usd REAL,
-        PRIMARY KEY (prefix, kind, name, detail, day)
-    ) WITHOUT ROWID""",
+    f"outage {_DAILY_USD}",
+    f"outage_reserved {_DAILY_USD}",
 )
 # A file that was shared before it had these tables knows of no other, until the store has counted them.
 _FIRST_COUNT: Final = (
@@ -37,6 +40,12 @@ _ADD: Final = """
     ON CONFLICT (prefix, kind, name, detail, day) DO UPDATE SET usd = usd + excluded.usd
 """
 _SPENT: Final = "SELECT kind, name, detail, day, usd FROM outage WHERE prefix = ? AND day >= ?"
+# Each worker reports the same requests.
+_RESERVE: Final = """
+    INSERT INTO outage_reserved VALUES (?, ?, ?, ?, ?, ?)
+    ON CONFLICT (prefix, kind, name, detail, day) DO UPDATE SET usd = max(usd, excluded.usd)
+"""
+_RESERVED: Final = "SELECT kind, name, detail, day, usd FROM outage_reserved WHERE prefix = ? AND day >= ?"
 
 
 class OutageTable:
@@ -69,7 +78,17 @@ class OutageTable:
                 "UPDATE store_files SET files = ? WHERE prefix = ?", (self._files, self._prefix)
             )
         self._database.execute("DELETE FROM outage WHERE prefix = ?", (self._prefix,))
+        self._database.execute("DELETE FROM outage_reserved WHERE prefix = ?", (self._prefix,))
         return False
+
+    def set_aside(self, cut_off: list[Reservation]) -> None:
+        """Record what other gateways' requests, which ran when the store went down, could still cost."""
+        unbooked: dict[Item, float] = defaultdict(float)
+        for each in cut_off:
+            if not each.since:
+                unbooked[item_of(each.scope, each.day)] += max(0.0, each.reserved_usd - each.charged_usd)
+        for item, usd in unbooked.items():
+            self._database.execute(_RESERVE, (self._prefix, *item, usd))
 
     def add(self, booked: Entries) -> None:
         """Count the USD in *booked* towards this file's share, if the store is down."""
@@ -83,11 +102,18 @@ class OutageTable:
         """Return the outage, without the estimates for the *running* requests, or None if there is none."""
         if not self._is_down:
             return None
-        booked: Costs = {}
-        for kind, name, detail, day, usd in self._database.execute(_SPENT, (self._prefix, self._today[:7])):
-            booked[day, Item(kind, name, detail, day).scope] = max(0.0, usd)
-        spent: dict[Scope, Spend] = defaultdict(Spend)
-        for (day, scope), usd in settled(booked, running).items():
-            before = spent[scope]
-            spent[scope] = Spend(before.day + (usd if day >= self._today else 0.0), before.month + usd)
-        return Outage(self._files, spent)
+        spent = settled(self._costs(_SPENT), running)
+        return Outage(self._files, self._by_scope(spent), self._by_scope(self._costs(_RESERVED)))
+
+    def _costs(self, query: str) -> Costs:
+        costs: Costs = {}
+        for kind, name, detail, day, usd in self._database.execute(query, (self._prefix, self._today[:7])):
+            costs[day, Item(kind, name, detail, day).scope] = max(0.0, usd)
+        return costs
+
+    def _by_scope(self, costs: Costs) -> dict[Scope, Spend]:
+        totals: dict[Scope, Spend] = defaultdict(Spend)
+        for (day, scope), usd in costs.items():
+            before = totals[scope]
+            totals[scope] = Spend(before.day + (usd if day >= self._today else 0.0), before.month + usd)
+        return totals

@@ -197,6 +197,7 @@ class Sharing:
         unnamed_changes: The value of `unnamed_changes` in the last transaction's result.
         files: How many usage files the store has seen lately, or None if it is down.
         has_counted_all: True if the store has been up long enough to have seen every file.
+        cut_off: The last known reservations of other processes, in the first transaction of an outage.
     """
 
     prefix: str
@@ -212,6 +213,7 @@ class Sharing:
     unnamed_changes: float = 0.0
     files: int | None = 1
     has_counted_all: bool = False
+    cut_off: dict[int, list[Reservation]] = field(default_factory=dict)
 
 
 class ShareTable:

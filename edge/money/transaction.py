@@ -192,13 +192,14 @@ def _check_and_reserve(
     for theirs in by_process.values():
         local += theirs
     remote: list[Reservation] = []
+    cut_off: list[Reservation] = []
     if sharing is not None:
-        for process, theirs in sharing.reservations.items():
-            if process not in by_process:
-                remote += theirs
+        remote = _at_other_gateways(sharing.reservations, by_process)
+        cut_off = _at_other_gateways(sharing.cut_off, by_process)
 
     statement = _read_statement(totals, batch, local, remote)
     if outage is not None:
+        outage.set_aside(cut_off)
         outage.add(batch.entries)
     share = outage.read(local) if outage is not None and batch.claims else None
     verdicts, added = decide(batch.claims, statement.spend, local + remote, batch.payees, batch.today, share)
@@ -223,6 +224,17 @@ def _check_and_reserve(
     statement.verdicts.update(verdicts)
     statement.held.extend(own)
     return statement, ahead
+
+
+def _at_other_gateways(
+    in_store: dict[int, list[Reservation]], in_file: dict[int, list[Reservation]]
+) -> list[Reservation]:
+    """Return the store's reservations, without those of the processes that use this usage file."""
+    found: list[Reservation] = []
+    for process, theirs in in_store.items():
+        if process not in in_file:
+            found += theirs
+    return found
 
 
 def _read_statement(

@@ -57,6 +57,7 @@ class SpendSync:
         self._checked_payees: dict[Payee, str] = {}
         self._has_news = False
         self._held: list[Reservation] = []
+        self._cut_off: dict[int, list[Reservation]] = {}
         self._unnamed_changes = 0.0
         self._declared: list[Share] = []
         self._has_warned_of_copy = False
@@ -114,6 +115,7 @@ class SpendSync:
             unnamed_changes=self._unnamed_changes,
             files=self._link.files if self._is_up else None,
             has_counted_all=now - self._up_since > LEASE_S,
+            cut_off=self._cut_off,
         )
 
     def after(self, batch: Batch, statement: CommitResult | None) -> None:
@@ -127,6 +129,7 @@ class SpendSync:
         else:
             self._link.on_saved(statement.shares)
             self._has_checked_all = True
+            self._cut_off = {}
             self._held = statement.held
             self._unnamed_changes = statement.unnamed_changes
             for share in statement.shares:
@@ -188,6 +191,7 @@ class SpendSync:
             reason = str(error)
             if self._is_up:
                 log.warning("spend is not being shared", extra={"reason": reason, "cause": error.cause})
+                self._cut_off = self._link.others
             self._store.metrics.store_failures.add(reason)
             self._is_up = False
             self._store.note_failure(self, reason)
@@ -198,4 +202,5 @@ class SpendSync:
             if not self._is_up or self._link.needs_all:
                 self._up_since = time.monotonic()
             self._is_up = True
+            self._cut_off = {}
         self._refresh_at = time.monotonic() + _REFRESH_S

@@ -6,7 +6,7 @@ reservations, payer_reservations  see `reservations`
 shares, run                       what every gateway of a store has spent: see `shares` and `runs`
 breakdowns                        which process booked what: see `breakdowns`
 sums                              the totals over all tenants, for each day and month
-store_files, outage               what may be spent while the store is down: see `outage`
+store_files, outage*              what may be spent while the store is down: see `outage`
 itemised                          see `migration`
 
 A paid request reads `sums`, so that its check does not slow down with more tenants or days. Triggers maintain

@@ -4,10 +4,12 @@ from dataclasses import replace
 from datetime import datetime
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from edge.config.spending import Caps, Spending
 from edge.money import periods
-from edge.money.caps import Claim, Reservation, Spend, decide, reached_caps, settled, spend_by_scope
+from edge.money.caps import Claim, Outage, Reservation, Spend, decide, reached_caps, settled, spend_by_scope
 from edge.money.prices.price_list import PriceList
 from edge.money.prices.tariffs import UNPRICED, Payee, Payer, Tariff, TenantBudgets
 from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
@@ -120,6 +122,19 @@ def test_whose_caps_count_a_payment(paid, past_accounts, scopes):
     configured = {API: "ours", RELAY: "", EXTERNAL: ""}
     expected = dict.fromkeys(configured, Spend(0, 0)) | dict.fromkeys(scopes, Spend(6, 7))
     assert spend_by_scope(month, configured, past_accounts, TODAY) == expected
+
+
+@given(
+    st.lists(st.integers(0, 25), min_size=1, max_size=4)
+    | st.tuples(st.integers(0, 100), st.just(0), st.just(0))
+)
+def test_the_shares_of_an_outage_and_the_running_requests_fit_under_the_cap(running_usd):
+    total = 0.0
+    for own_usd in running_usd:
+        elsewhere = sum(running_usd) - own_usd
+        outage = Outage(len(running_usd), {}, {ALICE: Spend(elsewhere, elsewhere)})
+        total += max(own_usd, outage.room(ALICE, Caps(usd_per_day=100), Spend()))
+    assert 50 < total <= 100
 
 
 def test_the_estimates_of_running_requests_are_not_spent_yet():

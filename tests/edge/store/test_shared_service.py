@@ -500,6 +500,30 @@ async def test_in_an_outage_each_gateway_spends_its_share_also_across_a_restart(
     assert len(service.api.received) == 8
 
 
+@pytest.mark.parametrize(("running", "admitted"), [(2, 4), (6, 2)])
+async def test_an_outage_leaves_room_for_what_runs_at_another_gateway(service, running, admitted):
+    may_end = asyncio.Event()
+
+    async def answer(request, wire):
+        if b"slow" in request.body:
+            await may_end.wait()
+        await wire.send(json_reply({"usage": {"prompt_tokens": 0, "completion_tokens": 100}}))
+
+    service.api = await service.enter_async_context(backend(answer))
+    settings = {"usd_per_month": 8, "spending": {"input_price": 0}}
+    (busy,) = await service.start("b", **settings)
+    async with service.gateway("a", **settings) as first:
+        slow = asyncio.gather(*[busy.ask(user="slow", max_tokens=100) for _ in range(running)])
+        await soon(lambda: len(service.api.received) == running, "the requests run")
+        assert await spent(busy) == await spent(first) == 0
+        service.store.kill()
+        assert await first.statuses(1) == [200]
+        may_end.set()
+        await slow
+    async with service.gateway("a", **settings) as restarted:
+        assert await restarted.statuses(admitted) == [200] * (admitted - 1) + [503]
+
+
 async def serve_responses(service):
     """Make the API answer with a response's ID, and give bob a key at the gateway b."""
 
