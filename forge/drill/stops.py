@@ -10,13 +10,11 @@ from forge.drill.rig import POLL_S, Rig
 from forge.drill.targets import Target
 from forge.fault_run import health
 from forge.fault_run.rounds import Rounds
-from forge.fault_run.waits import SLOW_RECOVERY_S, hold
+from forge.fault_run.waits import SLOW_RECOVERY_S, START_S, hold
 from forge.plan.attachment import ProjectContainer, address_changes
 from forge.plan.faults.records import parse
 from forge.stack.pods.pod_containers import workload_of
 
-_LEAST_START_S = 120.0
-"""How long a target may take to start, unless `--recovery` is longer or `--timeout` is shorter."""
 _CRASH_LOOP = 3
 _STATUS_S = 1.0
 
@@ -25,7 +23,7 @@ def why_not_back(rig: Rig, target: Target) -> str:
     """Wait until a target is healthy and listens on the ports that were called. Return why not, or ""."""
     name = target.part.name
     called = {call.port for call in rig.baseline.graph.calls if call.callee == name}
-    limit_s = min(rig.timeout_s, max(_LEAST_START_S, rig.judge.timing.recovery_s))
+    limit_s = min(rig.timeout_s, max(START_S, rig.judge.timing.recovery_s))
     began = time.time()
     has_noted = False
     while True:

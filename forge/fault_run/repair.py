@@ -6,6 +6,7 @@ replicated store and services with data in memory are left alone.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -14,7 +15,9 @@ from forge.errors import Unhealthy
 from forge.fault_run.callers import CallGraph, suspects
 from forge.fault_run.rejections import RateLimit
 from forge.fault_run.rounds import Rounds
-from forge.fault_run.waits import Judge
+from forge.fault_run.waits import START_S, Judge, hold
+
+_POLL_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,11 +162,19 @@ class Repairer:
         # A restart gives up when a health check's retries run out. Only the judge says that it has failed.
         with suppress(Unhealthy):
             moved = self._rounds.restart_parts(self._graph.replicas(services))
+        self._await_servers(services)
         return replace(
             found,
             restarted=(*found.restarted, *services),
             moved=(*found.moved, *self._graph.services_of(moved)),
         )
+
+    def _await_servers(self, services: Sequence[str]) -> None:
+        """Wait until restarted servers listen. The next suspect would get the blame for a slow start."""
+        servers = self._graph.listeners.intersection(self._graph.replicas(services))
+        deadline = time.monotonic() + START_S
+        while servers and self._rounds.not_listening(servers) and time.monotonic() < deadline:
+            hold(_POLL_S)
 
 
 def _ends_search(problem: str) -> bool:

@@ -199,6 +199,13 @@ class Rounds:
         running = [live for name, live in found.live.items() if live.is_active and name in declared]
         return {live.key.name: found.host.listening_ports(live) for live in running}
 
+    def not_listening(self, names: Collection[str]) -> list[str]:
+        """Return those of the services that run and have not crashed, but listen on no TCP port."""
+        found = observe_services(self.located, is_quick=True)
+        named = [live for name, live in found.live.items() if name in names]
+        running = [live for live in named if live.phase is Phase.RUNNING and not live.restarts]
+        return [live.key.name for live in running if found.host.listening_ports(live) == set()]
+
     def look_again(self) -> None:
         """Record which services run, which jobs have completed and which mounts were written.
 

@@ -76,6 +76,16 @@ def test_a_drill_names_the_client_that_keeps_a_dead_connection(attached):
         assert started(project, "store", "worker") == before
 
 
+@pytest.mark.long
+def test_the_next_suspect_is_not_blamed_for_the_culprits_slow_start(attached):
+    slow_start = "import os, time\ntime.sleep(12 * os.path.exists('/ran'))\nopen('/ran', 'w')\n"
+    server = service(slow_start + WEB, "keeps", ports=[f"127.0.0.1:{free_port()}:8000"])
+    with attached(web=server, worker=service(WORKER)) as project:
+        before = started(project, "worker")
+        _, rows = drill(project, URL, "--recovery=8s", "--restart", check=6)
+        assert (culprits(rows["store"]), started(project, "worker")) == (["web"], before)
+
+
 def test_a_drill_passes_clients_that_reconnect_or_are_restarted(attached):
     worker = service(WORKER, "exits", restart="always")
     with attached(web=web(), worker=worker, alert=service(SUBSCRIBER)) as project:

@@ -18,11 +18,13 @@ SHOP = "proxy>app-1 proxy>app-2 app-1>db app-2>db worker>db app-1>cache"
 class System:
     """Both the rounds and the judge. It works once each service in `broken` has been restarted."""
 
-    def __init__(self, broken="", exited="", unhealthy="", moves=""):
+    def __init__(self, broken="", exited="", unhealthy="", moves="", slow=""):
         self.exited = set(exited.split())
         self.broken = set(broken.split()) | self.exited
         self.unhealthy = unhealthy.split()
         self.moves = moves.split()
+        self.slow = set(slow.split())
+        self.starting = set()
         self.restarts = []
 
     def ailments(self):
@@ -31,21 +33,29 @@ class System:
 
     def restart_parts(self, names):
         self.restarts.append("+".join(names))
+        self.starting = self.slow & set(names)
         self.broken -= set(names)
         self.exited -= set(names)
         return [name for name in names if name in self.moves]
+
+    def not_listening(self, names):
+        """A slow service listens at the second look, or once the next restart is over."""
+        found = self.starting & names
+        self.starting -= found
+        return found
 
     def repaired(self, calls, *, spares_target=True, erring=()):
         repairer = Repairer(self, self, calls, lambda _: None)
         found = repairer.diagnose("db", erring, spares_target=spares_target)
         assert self.restarts == []
-        return repairer.repair(found, lambda: " ".join(self.broken))
+        return repairer.repair(found, lambda: " ".join(self.broken | self.starting))
 
 
 @pytest.mark.parametrize(
     ("system", "restarts", "culprit"),
     [
         pytest.param({"broken": "app-1 app-2"}, "app-1+app-2", "app", id="all replicas at once"),
+        pytest.param({"broken": "app-1", "slow": "app-1"}, "app-1+app-2", "app", id="a slow start"),
         pytest.param({"broken": "worker"}, "app-1+app-2 worker", "worker", id="one service at a time"),
         pytest.param({"broken": "proxy"}, "app-1+app-2 worker proxy", "proxy", id="direct callers first"),
         pytest.param(
