@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
-from forge.drill.outcomes import DrillResult, Finding, PairOutcome, PairResult, TargetResult
+from forge.drill.outcomes import DrillResult, Finding, Outage, PairOutcome, PairResult, TargetResult
 from forge.drill.targets import Target, shown_name
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.rejections import RateLimit
@@ -93,6 +93,8 @@ def doubt_lines(row: TargetResult, pair: PairResult, result: DrillResult) -> lis
             details.append(
                 "If it calls only now and then, add a --recovery that is longer than its interval."
             )
+            if pair.after is Outage.STOP:
+                details.append("If it calls only as it starts, as for a migration, drill once that is over.")
         if result.can_skip(pair):
             flag = f"--skip {shown_name(pair.caller)}@{pair.dependency}"
             details.append(f"To leave it out, add {flag}")

@@ -123,6 +123,12 @@ def test_a_caller_in_doubt_gets_three_ways_on_and_is_no_finding(worker, words):
     assert "never recovered" not in text
 
 
+@pytest.mark.parametrize("outage", [Outage.REFUSAL, Outage.STOP])
+def test_only_a_stop_waits_for_a_caller_whose_migration_is_over(outage):
+    text = said(drilled(Round([WEB, AWAY], outage=outage)))
+    assert ("drill once that is over" in text) == (outage is Outage.STOP)
+
+
 @pytest.mark.parametrize(
     ("web", "as_host"),
     [
