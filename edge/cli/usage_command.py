@@ -36,7 +36,7 @@ def show_usage(args: argparse.Namespace, config: Path) -> int:
         files = _distinct(args.usage_file)
     else:
         files = [configured_usage_file(config, os.environ)]
-        if is_missing(files[0]):
+        if is_missing(files[0]) and not args.json:
             sys.stderr.write(f"No usage has been saved in {files[0]} yet.\n")
     has_store = _has_had_store(files[0]) if args.usage_file else store_setting(config) is not None
     if len(files) == 1 and not has_store:

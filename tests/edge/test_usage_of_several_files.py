@@ -72,3 +72,10 @@ def test_a_report_that_waits_for_its_pager_lets_the_log_be_emptied(tmp_path, for
         assert report.stdout.read(1)
         add_usage(file, {UsageKey("2026-01-02", "t", "k", "m", False): Amounts(1)})
         assert (tmp_path / "usage.db-wal").stat().st_size == 0
+
+
+@pytest.mark.parametrize(("flags", "is_noted"), [([], True), (["--json"], False)])
+def test_only_a_table_comes_with_a_note_that_nothing_was_saved(tmp_path, capfd, flags, is_noted):
+    (tmp_path / "praxis.yaml").write_text("models: [{name: m, servers: ['http://127.0.0.1:1']}]")
+    assert main(["usage", "-c", str(tmp_path / "praxis.yaml"), *flags]) == 0
+    assert ("No usage has been saved" in capfd.readouterr().err) is is_noted
