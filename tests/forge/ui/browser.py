@@ -23,6 +23,7 @@ _FLAGS = (
     "--remote-debugging-pipe",
 )
 _WITHIN_S = 90
+_NETWORK_CHANGED = "net::ERR_NETWORK_CHANGED"
 _KEY_CODES = {
     "Tab": 9,
     "Enter": 13,
@@ -52,7 +53,7 @@ class Tab:
 
     def __init__(self, process):
         self._process, self._ids, self._received, self._session = process, itertools.count(1), b"", {}
-        self.errors = []
+        self.errors, self._has_network_changed = [], False
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
         self._session = self.call("Target.attachToTarget", targetId=target, flatten=True)
         self.call("Runtime.enable")
@@ -66,6 +67,7 @@ class Tab:
         self._process.stdin.write(json.dumps(request).encode() + b"\0")
         while (message := self._next()).get("id") != number:
             entry = message.get("params", {}).get("entry", {})
+            self._has_network_changed |= _NETWORK_CHANGED in entry.get("text", "")
             is_refusal = entry.get("level") == "error" and entry.get("source") != "network"
             if is_refusal or message.get("method") == "Runtime.exceptionThrown":
                 self.errors.append(message["params"])
@@ -82,8 +84,15 @@ class Tab:
         return json.loads(message)
 
     def open(self, url):
-        self.call("Page.navigate", url="about:blank")
-        self.call("Page.navigate", url=url)
+        """Load a page, and start over if Chromium has dropped its requests for another test's new network."""
+        self._has_network_changed = True
+        while self._has_network_changed:
+            self.call("Page.navigate", url="about:blank")
+            self._has_network_changed = False
+            if self.call("Page.navigate", url=url).get("errorText") == _NETWORK_CHANGED:
+                self._has_network_changed = True
+            else:
+                self.until("location.href != 'about:blank' && document.readyState == 'complete'")
 
     def value(self, expression):
         found = self.call("Runtime.evaluate", expression=expression, returnByValue=True, awaitPromise=True)
