@@ -74,6 +74,7 @@ class UsageSaver:
         self._is_stopped = False
         self.has_lost_usage = False
         self._is_due = asyncio.Event()
+        self._has_read_files = asyncio.Event()
 
     def follow(self, config: RuntimeConfig) -> None:
         """Start saving the journals of *config*'s `usage` filters, and adopt its prices and store."""
@@ -129,6 +130,16 @@ class UsageSaver:
                 log.info("using published prices", extra={"note": line})
         self._logged = {*warnings, *prices}
 
+    async def first_read(self) -> None:
+        """Wait until `run` has read the usage files, which say which upstreams have reported a cost.
+
+        Until then, one with a price of 0 passes for free. A slow file or store holds this up for a second.
+        """
+        if any(journal.tariffs and journal.file is not None for journal in self._journals):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_SAVE_INTERVAL_S):
+                    await self._has_read_files.wait()
+
     async def run(self) -> None:
         """Save usage every second, and a last time after `stop`.
 
@@ -155,6 +166,7 @@ class UsageSaver:
                 is_behind = journal in self._syncs and self._syncs[journal].is_behind
                 if journal.file is not None and (journal.needs_file or is_behind):
                     await self._save(journal, journal.file)
+            self._has_read_files.set()
             if is_last:
                 self._report_unsaved()
                 return

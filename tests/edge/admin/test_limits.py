@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import time
 from contextlib import asynccontextmanager
 
 import httpx
@@ -12,6 +13,7 @@ from msgspec.structs import replace
 from edge.admin.limits import limit_report
 from edge.admin.status import full_status
 from edge.keys.key_store import create_key
+from edge.server import usage_saver
 from grid.contract.status import Outcome
 from grid.crd.gateway_conditions import gateway_conditions
 from grid.crd.gateway_report import gateway_report
@@ -302,6 +304,8 @@ async def test_a_response_at_a_paid_provider_cannot_be_continued_at_the_grids_ca
 @pytest.mark.parametrize("usage", [{}, {"paid": {"m": {"input_price": 0, "output_price": 0}}}])
 async def test_a_restart_does_not_make_an_api_that_reports_costs_free(tmp_path, server, monkeypatch, usage):
     monkeypatch.setattr(server, "answer", server.answer.replace("}}", ', "cost": 1}}'))
+    commit = usage_saver.commit
+    monkeypatch.setattr(usage_saver, "commit", lambda *args, **rest: time.sleep(0.1) or commit(*args, **rest))
     for overlay, code in (({}, 200), (AT_CAP, 429)):
         async with gateway(tmp_path, server, FREE, usage, **overlay) as (_, client):
             assert (await client.post(CHAT, json={"model": "m"})).status_code == code
