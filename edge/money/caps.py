@@ -131,7 +131,7 @@ class Outage:
     Attributes:
         files: How many usage files share what was left; 0 if this one has never reached the store.
         spent: What this file has spent since the outage began.
-        reserved: What the requests that then ran at other gateways could still cost.
+        reserved: The USD that other gateways had reserved for requests in flight when the outage began.
     """
 
     files: int
@@ -147,7 +147,7 @@ class Outage:
         reserved = self.reserved.get(scope)
         if reserved is None or self.files == 1:
             return share
-        # Running requests can take one gateway past its share. The others then share what those leave.
+        # Another gateway's requests in flight may cost more than its share, which leaves less for the rest.
         with_reserved = Spend(spend.day + reserved.day, spend.month + reserved.month)
         return min(share, _equal_share(caps, with_reserved, own, self.files - 1))
 

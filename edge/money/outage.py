@@ -2,7 +2,7 @@
 
 store_files      by key prefix, how many usage files the store last counted; 0 if this one never reached it
 outage           by key prefix, what this file has booked since the outage began
-outage_reserved  by key prefix, what the requests that then ran at other gateways could still cost
+outage_reserved  by key prefix, the USD reserved for other gateways' requests in flight at its start
 
 They are in the file, so that its workers spend one share together and a restart changes nothing. They are
 created on first use. Everything here blocks.
@@ -82,7 +82,10 @@ class OutageTable:
         return False
 
     def set_aside(self, cut_off: list[Reservation]) -> None:
-        """Record what other gateways' requests, which ran when the store went down, could still cost."""
+        """Record the USD that other gateways had reserved for requests in flight when the store went down.
+
+        Those requests will still be billed, so this gateway must not spend that money during the outage.
+        """
         unbooked: dict[Item, float] = defaultdict(float)
         for each in cut_off:
             if not each.since:

@@ -24,7 +24,10 @@ _RETRY_S = 1.0
 
 
 class OwnerKeeper:
-    """Connects the `ResponseOwners` of the current configuration to its usage file and store."""
+    """The background task that saves and looks up which tenant owns a stored response.
+
+    It does the SQLite and Redis I/O for `ResponseOwners`, so that the request path does none.
+    """
 
     def __init__(self, wall: Callable[[], float]) -> None:
         self._wall = wall
@@ -93,7 +96,10 @@ class OwnerKeeper:
                 tell(owners.judge(record, None if found is None else found[at]))
 
     async def _refill(self) -> None:
-        """Send the store the next records that it lacks. A page at a time, so that look-ups go on."""
+        """Copy one batch of owners from the local file to Redis, which may have lost its data.
+
+        Only one batch is copied in each pass, so that requests that wait for a look-up are not delayed.
+        """
         if not isinstance(self._records, RecordsInStore) or time.monotonic() < self._refill_at:
             return
         try:

@@ -1,7 +1,8 @@
-"""Where the owners of responses are kept for 30 days: in a file beside the usage file, and in any store.
+"""Store which tenant owns each stored response, for 30 days.
 
-The file is its own SQLite database, so that a record never holds up a paid request's transaction. It refills
-a store that has lost its data.
+The records are in a SQLite file beside the usage file, and also in Redis if gateways share one. The file is
+separate, so that a record never holds up a paid request's transaction. If Redis loses its data, the file's
+records are sent to it again.
 """
 
 from __future__ import annotations
@@ -34,7 +35,11 @@ _SET_UP: Final = """
 """
 _PAGE: Final = 500
 _SETTLED_S: Final = 2
-"""The age from which no process still writes rows with an earlier time."""
+"""How many seconds old a row must be before it is copied to Redis.
+
+Rows are copied in order of time. Another worker may commit its row late, and it would be skipped if the copy
+had already passed that time.
+"""
 _NEXT_PAGE: Final = """
     SELECT at, response, tenant FROM owners WHERE (at, response, tenant) > (?, ?, ?) AND at <= ?
     ORDER BY at, response, tenant LIMIT ?
@@ -58,18 +63,19 @@ class RecordsUnusable(Exception):
 
 
 class Row(NamedTuple):
-    """A record in the file, with the Unix time at which it was written."""
+    """One row of the SQLite file: a response, the tenant that owns it, and the Unix time of the write."""
 
     at: int
     response: bytes
     tenant: bytes
 
     def as_mark(self) -> bytes:
+        """Encode the row as the cursor that Redis keeps, which says how far the file has been copied."""
         return f"{self.at} {self.response.hex()} {self.tenant.hex()}".encode()
 
     @staticmethod
     def of_mark(mark: bytes) -> Row:
-        """Return the row that *mark* names, or one before all rows if the mark is empty or damaged."""
+        """Decode a cursor from `as_mark`. An empty or damaged one restarts the copy at the first row."""
         try:
             at, response, tenant = mark.decode().split(" ")
             return Row(int(at[:18]), bytes.fromhex(response), bytes.fromhex(tenant))
@@ -85,10 +91,11 @@ class OwnerRecords(Protocol):
 
 
 class RecordsInStore:
-    """Keeps each response's tenants as the fields of the hash `PREFIX:response:HASH`, and in any *file*.
+    """Stores the owners of responses in Redis, and also in the gateway's SQLite *file* if it has one.
 
-    The key `PREFIX:responses-sent:FILE` marks the last row that the store has received from a file. A store
-    that is emptied, or restored from a snapshot, loses the mark along with the rows, so they are sent again.
+    The hash `PREFIX:response:HASH` has one field for each tenant that owns that response. The key
+    `PREFIX:responses-sent:FILE` is a cursor: the last row that was copied from one gateway's file. If Redis
+    is emptied or restored from a snapshot, the cursor goes back with the data, so the lost rows are resent.
     """
 
     def __init__(self, store: Store, plan: StorePlan, file: RecordsInFile | None) -> None:
@@ -113,7 +120,7 @@ class RecordsInStore:
         return [own + shared for own, shared in zip(in_file, in_store, strict=True)]
 
     async def refill(self, now: int) -> bool:
-        """Send a page of the file's rows that the store may lack, and return whether more may follow.
+        """Copy the next batch of rows from the SQLite file to Redis, and return whether the batch was full.
 
         Raises RecordsUnusable.
         """
@@ -170,7 +177,10 @@ class RecordsInFile:
         self._in_use = threading.Lock()  # a cancelled task closes it while its thread may still write
 
     def identity(self) -> str | None:
-        """Return a name that differs for each copy of the file, or None if there is no file."""
+        """Return an ID for this file, from its host, path and inode, or None if it does not exist yet.
+
+        A restored backup or another gateway's copy thus gets its own cursor in Redis.
+        """
         try:
             place = (socket.gethostname(), str(self._file.absolute()), self._file.stat().st_ino)
         except OSError:

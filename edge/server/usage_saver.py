@@ -133,7 +133,8 @@ class UsageSaver:
     async def first_read(self) -> None:
         """Wait until `run` has read the usage files, which say which upstreams have reported a cost.
 
-        Until then, one with a price of 0 passes for free. A slow file or store holds this up for a second.
+        Until then, such an upstream counts as free if its configured price is 0. This gives up after one
+        second, so that a slow disk or an unreachable store does not keep the gateway from starting.
         """
         if any(journal.tariffs and journal.file is not None for journal in self._journals):
             with suppress(TimeoutError):

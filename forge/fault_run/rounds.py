@@ -200,7 +200,7 @@ class Rounds:
         return {live.key.name: found.host.listening_ports(live) for live in running}
 
     def not_listening(self, names: Collection[str]) -> list[str]:
-        """Return those of the services that run and have not crashed, but listen on no TCP port."""
+        """Return the services among *names* that are running without a restart, but have no TCP port open."""
         found = observe_services(self.located, is_quick=True)
         named = [live for name, live in found.live.items() if name in names]
         running = [live for live in named if live.phase is Phase.RUNNING and not live.restarts]

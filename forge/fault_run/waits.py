@@ -38,7 +38,7 @@ _LOOK_FOR_EXITS_S = 2.0
 SLOW_RECOVERY_S = 5.0
 """After this long, a wait tells the user what it is waiting for."""
 START_S = 120.0
-"""How long a restarted server may take to listen again, before its recovery time begins."""
+"""The seconds to wait for a restarted server to open its port. `--recovery` starts counting after that."""
 _LONGEST_BACK_OFF_S = 300.0
 """The longest time that the kubelet waits before it starts a crashed container again. Docker's is shorter."""
 _LAST_REQUEST_S = 0.1

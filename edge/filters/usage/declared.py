@@ -48,7 +48,7 @@ def declared_tariffs(
 
 
 def _api_name(upstream: Upstream) -> str:
-    """Return the name under which an upstream's spend is booked.
+    """Return the name that identifies a paid API in the usage file, where its costs are added up.
 
     A provider gateway names a backend by its site, URL and key's name, so that a renamed provider keeps its
     spend. One whose URL or key changes keeps it too, through its account.

@@ -304,7 +304,7 @@ async def test_a_response_at_a_paid_provider_cannot_be_continued_at_the_grids_ca
 @pytest.mark.parametrize("usage", [{}, {"paid": {"m": {"input_price": 0, "output_price": 0}}}])
 async def test_a_restart_does_not_make_an_api_that_reports_costs_free(tmp_path, server, monkeypatch, usage):
     monkeypatch.setattr(server, "answer", server.answer.replace("}}", ', "cost": 1}}'))
-    commit = usage_saver.commit
+    commit = usage_saver.commit  # slowed down, so that a request could overtake the first read of the file
     monkeypatch.setattr(usage_saver, "commit", lambda *args, **rest: time.sleep(0.1) or commit(*args, **rest))
     for overlay, code in (({}, 200), (AT_CAP, 429)):
         async with gateway(tmp_path, server, FREE, usage, **overlay) as (_, client):
