@@ -14,8 +14,6 @@ between them are direct. Each C file in that list becomes an extension of its ow
 temporary copy and leaves the source tree unchanged.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil

@@ -1,7 +1,5 @@
 """Upper bounds for the times that scenarios measure: their names and defaults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The scenarios of each lab, in the order in which they run."""
 
-from __future__ import annotations
-
 from e2e.runner.scenario import Scenario
 from e2e.scenarios import (
     affinity,

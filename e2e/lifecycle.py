@@ -1,7 +1,5 @@
 """The setup and teardown that `grid-e2e` commands share: lock the lab, bring it up, take it down."""
 
-from __future__ import annotations
-
 import io
 import os
 import platform

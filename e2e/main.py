@@ -3,8 +3,6 @@
 Exit codes: 0 passed, 1 failed, 2 usage error, 3 the lab is unavailable or in use, 130 interrupted.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 import threading

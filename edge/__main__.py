@@ -1,7 +1,5 @@
 """The `praxis-edge` command, also `python -m edge`."""
 
-from __future__ import annotations
-
 import gc
 import signal
 import sys

@@ -20,8 +20,6 @@ A body filter may return WAIT, and must then call `Exchange.resume` within a dea
 filter that returns WAIT calls `Exchange.retry_head` instead, which runs it again; no body is read meanwhile.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The Exchange, which carries one request's state through the hooks that `edge.chain` describes."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from dataclasses import replace

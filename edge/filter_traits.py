@@ -1,7 +1,5 @@
 """The Filter protocol, and the ordering constraints that a filter declares."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

@@ -11,8 +11,6 @@ praxis-edge mark-copy DAY     count the spend of a copied usage file once
 praxis-edge --version         print the version and whether the build is compiled
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import pkgutil

@@ -5,8 +5,6 @@ Parsing a large overlay can take a second, so it runs in a thread, under a lock 
 configuration being built cannot miss an update. Requests keep their snapshot and never wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Container, Mapping
@@ -111,9 +109,9 @@ def read(path: Path) -> bytes | None:
         return None
 
 
-ReloadCallback = Callable[[OverlayFile, ReloadOutcome], None]
+type ReloadCallback = Callable[[OverlayFile, ReloadOutcome], None]
 """A callback that is given the overlay file and the outcome after each attempt to reload it."""
-Reload = Callable[[OverlayFile, float], ReloadOutcome]
+type Reload = Callable[[OverlayFile, float], ReloadOutcome]
 
 
 def count_reload(metrics: EdgeMetrics, file: OverlayFile, outcome: ReloadOutcome) -> None:

@@ -1,7 +1,5 @@
 """The per-request state that the filters and the engine share. `edge.exchange` runs the filters."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -15,7 +13,7 @@ from edge.wire.messages import Request, Response
 from edge.wire.pool import Cluster
 from grid.contract.overlay import Candidate
 
-NextUpstream = Callable[[RemoteFault], Response | Cluster | None]
+type NextUpstream = Callable[[RemoteFault], Response | Cluster | None]
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,5 @@
 """Build the gateway from its configuration, and then check, dump or serve it."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

@@ -7,8 +7,6 @@ lock, which the kernel releases when its holder dies.
 A check and the update after it are not atomic: workers that check one key at the same instant can each pass.
 """
 
-from __future__ import annotations
-
 import fcntl
 import mmap
 import os

@@ -5,8 +5,6 @@ another certificate. A listener keeps one front context without a certificate, w
 real one. A reload therefore touches no connection; `is_trusted` tells which open connections must be closed.
 """
 
-from __future__ import annotations
-
 import ssl
 import time
 from collections.abc import Callable, Mapping
@@ -22,7 +20,7 @@ from cryptography.x509.oid import NameOID
 
 from edge.tls_trust import VerifiedChain, read_anchors, verified_chain
 
-ClientCertMode = Literal["none", "request", "require"]
+type ClientCertMode = Literal["none", "request", "require"]
 
 _MAX_VERIFIED = 10_000
 """Size of the verified-certificate cache. Clients beyond it only lose session resumption."""

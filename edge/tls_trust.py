@@ -1,7 +1,5 @@
 """Record a TLS peer's CA and expiry, so that open connections can be closed when trust in it ends."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

@@ -1,7 +1,5 @@
 """Whether the gateway's request path is compiled."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import FunctionType
 from typing import Final

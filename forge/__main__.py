@@ -1,7 +1,5 @@
 """Entry point of `praxis-forge`."""
 
-from __future__ import annotations
-
 import gc
 import io
 import os

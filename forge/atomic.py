@@ -3,8 +3,6 @@
 A concurrent reader, or a program that starts after a crash, sees either the old content or the new content.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

@@ -6,8 +6,6 @@ embedded lab. So the borrower has an abstract Unix socket named after the port, 
 datagram arrives there.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """The registry of resource kinds, and the desired resources that they produce together."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from importlib import import_module

@@ -4,8 +4,6 @@ The terminal sends Ctrl-C to every child process, which ends a `docker` command 
 on the engine's socket gets no signal, so it registers here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

@@ -5,8 +5,6 @@ checked against the deletion policy, which raises if the deletion is not allowed
 namespaces and saved undo commands hold no data. tests/forge/test_delete.py enforces both rules.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 

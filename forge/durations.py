@@ -1,7 +1,5 @@
 """Parse durations such as `500ms` and `1m30s`, for forge.yaml and for the flags of every command."""
 
-from __future__ import annotations
-
 import math
 import re
 

@@ -4,8 +4,6 @@ Every ForgeError has a code with a page in `explain/`, which `praxis-forge expla
 sets the exit code. Programming errors are not wrapped.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

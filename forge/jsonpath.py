@@ -5,16 +5,15 @@ python-jsonpath parses and evaluates the paths. This module adds what kubectl do
 `range` and `end` are not supported.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
 from jsonpath import UNDEFINED, CompoundJSONPath, JSONPath, JSONPathEnvironment, JSONPathError, NodeList
+
+from forge.frozen import Frozen
 
 MAX_LENGTH = 4096
 MAX_FILTERS = 16
@@ -30,8 +29,7 @@ class InvalidJsonPath(ValueError):
     """A JSONPath template has invalid syntax."""
 
 
-@dataclass(frozen=True, slots=True)
-class JsonPath:
+class JsonPath(Frozen):
     """A parsed kubectl JSONPath template: a sequence of literal text and paths."""
 
     pieces: tuple[str | JSONPath | CompoundJSONPath, ...]

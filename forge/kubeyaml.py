@@ -3,8 +3,6 @@
 `y` is true and 0644 is 420, but 12:30 and 2024-01-01 stay strings.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Notes for the user. A note is a line of text, which only informs unless it is a `WarningNote`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Self
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """A deadline class, a retry loop with exponential back-off, and a polling loop, all cancellable."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

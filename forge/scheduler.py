@@ -5,15 +5,13 @@ the removals that come after it. After cancellation no new action starts. Waitin
 against the parallelism limit. Workers report to a single scheduler thread, so the scheduler needs no lock.
 """
 
-from __future__ import annotations
-
 import heapq
 import queue
 import threading
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 
 from forge.errors import ForgeError, Interrupted
+from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.reports.run import UNCHANGED, ActionEvent, ActionEventType, ActionTiming, RunOutcome
 from forge.plan.reports.text import need_text
@@ -22,8 +20,7 @@ from forge.plan.values import Action, Condition, Desired, Key, Need, Verb
 _EVERY_CONDITION = frozenset(Condition)
 
 
-@dataclass(frozen=True, slots=True)
-class SchedulerCallbacks:
+class SchedulerCallbacks(Frozen):
     """The functions through which the scheduler executes a plan's actions and reports on them.
 
     Attributes:
@@ -63,8 +60,7 @@ def apply(
     return scheduler.outcome(cancelled=cancel.is_set())
 
 
-@dataclass(frozen=True, slots=True)
-class _WorkerResult:
+class _WorkerResult(Frozen):
     """A worker thread's report that an action, or the wait for one of its conditions, has ended.
 
     `condition` is the awaited condition, such as `healthy`, or None for the action itself.

@@ -1,12 +1,11 @@
 """Parse Linux's tables of sockets, such as /proc/net/tcp. No I/O."""
 
-from __future__ import annotations
-
 import re
 import struct
-from dataclasses import dataclass
 from ipaddress import IPv6Address, ip_address
 from typing import Final
+
+from forge.frozen import Frozen
 
 ESTABLISHED: Final = 1
 SYN_RECEIVED: Final = 3
@@ -17,8 +16,7 @@ _ROW: Final = re.compile(r"\s*\d+: (\w+:\w+) (\w+:\w+) (\w+)(?:(?:\s+\S+){5}\s+(
 """Matches a row's local end, remote end, state and inode."""
 
 
-@dataclass(frozen=True, slots=True)
-class TcpSocket:
+class TcpSocket(Frozen):
     """One row of /proc/net/tcp, tcp6, udp or udp6. An IPv4-mapped address is given as IPv4.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Run blocking calls in parallel, or so that the caller can stop waiting for them."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator, Sequence

@@ -3,8 +3,6 @@
 Grid, Edge and E2E share this writer. Forge has its own, since neither it nor Grid imports the other.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -4,8 +4,6 @@ An address that does not respond must not block the others. asyncio tries them i
 and uvloop has no option to race them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

@@ -1,7 +1,5 @@
 """Verify TLS servers as curl and kubectl do."""
 
-from __future__ import annotations
-
 import functools
 import ssl
 

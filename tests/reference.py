@@ -1,7 +1,6 @@
 """Generate docs/reference and the CRDs from the models: `make docs`."""
 
-from __future__ import annotations
-
+import annotationlib
 import argparse
 import inspect
 import json
@@ -388,7 +387,7 @@ def environment():
 
 def call_text(name, function):
     """A signature without annotations."""
-    signature = inspect.signature(function)
+    signature = inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
     bare = [p.replace(annotation=p.empty) for p in signature.parameters.values() if p.name != "self"]
     return f"`{name}{signature.replace(parameters=bare, return_annotation=signature.empty)}`"
 

@@ -9,8 +9,6 @@ failed teardown, which is how fixtures report leaks. A quick test gets none, as 
 PRAXIS_TEST_RETRY=0 forbids it for all, as for a release.
 """
 
-from __future__ import annotations
-
 import compileall
 import json
 import os

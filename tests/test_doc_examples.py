@@ -1,7 +1,5 @@
 """Every YAML example in the documentation is valid, and the generated reference is current."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

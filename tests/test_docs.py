@@ -1,7 +1,5 @@
 """Links and source paths in the documentation point at files and headings that exist."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

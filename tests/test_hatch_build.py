@@ -1,7 +1,5 @@
 """If the gateway cannot be compiled, it still installs and reports why it is slow."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

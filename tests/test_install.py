@@ -1,7 +1,5 @@
 """A built wheel holds every template, and an unprivileged user can follow the first-lab guide with it."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

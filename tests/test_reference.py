@@ -1,7 +1,5 @@
 """The generated reference describes everything that the source declares."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import tomllib

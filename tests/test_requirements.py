@@ -1,7 +1,5 @@
 """The lock files match pyproject.toml and name no registry. `make lock` rewrites them."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

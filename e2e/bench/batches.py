@@ -1,7 +1,5 @@
 """Run a batch of workloads: all seeds and arms (compared routers) at once, on fresh servers."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import ssl

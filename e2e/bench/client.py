@@ -1,7 +1,5 @@
 """Send a benchmark run's requests on schedule, without waiting for answers, and record the outcomes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

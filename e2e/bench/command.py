@@ -1,7 +1,5 @@
 """The `bench` command: check its options, then measure batch after batch."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Run HAProxy on this machine, balancing by least connections, to compare the grid with."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Plot runs over time as SVG. Each plot is a complete document, readable on a light or dark page."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from html import escape
@@ -13,8 +11,8 @@ _WIDTH, _HEIGHT, _LEFT, _RIGHT, _TOP, _BOTTOM = 540, 250, 48, 524, 56, 222
 _COLORS = ("#2563eb", "#d97706", "#15803d", "#7c3aed")
 _STEP_S = 5
 
-Measure = Callable[[Sequence[Outcome]], float | None]
-Lines = Mapping[str, Sequence[float | None]]
+type Measure = Callable[[Sequence[Outcome]], float | None]
+type Lines = Mapping[str, Sequence[float | None]]
 
 
 def first_token(runs: Sequence[Run]) -> str:

@@ -4,15 +4,13 @@ A simulated server takes 100 ms per token instead of a GPU's 20, and answers hav
 that two CPU cores can handle the streams. Requests then last as long as they would on a GPU.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 
 from e2e.bench.workloads import SITES, Request, Schedule, Server, Workload, arrivals
 
-Message = tuple[str, str]
-Prompt = tuple[float, tuple[Message, ...], int]
+type Message = tuple[str, str]
+type Prompt = tuple[float, tuple[Message, ...], int]
 """One prompt: its send time in seconds, its messages, and the tokens of its answer."""
 
 _DOCUMENTS = 70

@@ -1,7 +1,5 @@
 """Show the benchmark's results as a table, and write them as JSON, HTML and SVG."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from html import escape
 from pathlib import Path

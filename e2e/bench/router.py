@@ -1,7 +1,5 @@
 """Run the user's own router (`--router`) on this machine, to compare with the grid and HAProxy."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

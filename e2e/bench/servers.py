@@ -3,8 +3,6 @@
 Only the runs of the `grid` arm get InferenceProviders.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 

@@ -1,7 +1,5 @@
 """Turn the outcomes of requests into the benchmark's figures."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -10,7 +8,7 @@ from typing import Literal
 
 from e2e.bench.workloads import LOST_SITE, Schedule, Workload
 
-Arm = Literal["grid", "haproxy", "router"]
+type Arm = Literal["grid", "haproxy", "router"]
 _WARM_S = 30.0  # until then, caches fill
 _LATE_P99_S, _LATE_MOST_S = 0.1, 1.0
 _NOTICE_S = 1.0  # how long after a kill its victims may take to fail

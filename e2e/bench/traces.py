@@ -1,7 +1,5 @@
 """Read Mooncake and Azure request traces, and scale one down to a schedule."""
 
-from __future__ import annotations
-
 import csv
 import math
 import random

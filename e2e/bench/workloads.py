@@ -1,7 +1,5 @@
 """The benchmark's workloads, and the seeded generator of their servers and requests."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Names, endpoints and metrics that environments/grid-fleet adds to the grid-edge lab."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 from urllib.parse import urlencode

@@ -3,8 +3,6 @@
 For everything else, the verifier calls the Python API in `forge.api`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Names, endpoints, status and logs of the lab in environments/grid-edge/forge.yaml."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """Read and change objects in a lab cluster with the `kubernetes` client, without retries."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any
@@ -12,7 +10,7 @@ from urllib3.exceptions import HTTPError
 
 _TIMEOUT_S = 10.0
 
-Object = dict[str, Any]
+type Object = dict[str, Any]
 GRID = "/apis/grid.praxis-proxy.io/v1alpha1"
 CORE = "/api/v1/namespaces/grid-system"
 APPS = "/apis/apps/v1/namespaces/grid-system"

@@ -1,7 +1,5 @@
 """Send requests from inside a lab container, because Docker Desktop gives the host no route to the lab."""
 
-from __future__ import annotations
-
 import inspect
 import itertools
 import json

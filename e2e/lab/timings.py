@@ -1,7 +1,5 @@
 """Read the configured times from a running lab."""
 
-from __future__ import annotations
-
 import durationpy
 
 from e2e.bounds import LabTimings

@@ -7,8 +7,6 @@ converged    the sum of these three
 answered     fault -> the first successful response to a request sent after it
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Sequence
 from dataclasses import dataclass

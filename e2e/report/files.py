@@ -1,7 +1,5 @@
 """Write and read the report directory."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections import Counter

@@ -1,7 +1,5 @@
 """Render a run as an HTML page with failover times, timelines and the evidence of every step."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Format a run as JSON and as JUnit XML."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass

@@ -1,7 +1,5 @@
 """Print the commands that a user can run against a lab that stays up."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

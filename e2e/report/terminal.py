@@ -1,7 +1,5 @@
 """Print a run's progress and summary."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Lay out a scenario's requests, overlay revisions and faults for Forge's timeline."""
 
-from __future__ import annotations
-
 from e2e.runner.observations import ACCEPTED, RENDERED, SYNCED
 from e2e.runner.recorder import ScenarioRecord
 from forge.api import TimelineRow, draw_timeline

@@ -1,7 +1,5 @@
 """Send a mix of requests through the traffic manager, and find out from the logs which edge had each."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import time

@@ -1,7 +1,5 @@
 """Requests, revisions and faults recorded while a scenario runs. Times are Unix seconds."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

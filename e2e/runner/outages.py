@@ -1,7 +1,5 @@
 """Decide which of a fleet's failed or slow requests an injected fault explains."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from e2e.runner.observations import Outage, TrafficSample

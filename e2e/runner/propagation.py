@@ -1,7 +1,5 @@
 """Follow one overlay revision through the operator, overlay-sync and the edge."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

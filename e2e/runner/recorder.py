@@ -1,7 +1,5 @@
 """Run scenarios under background traffic, record the overlay revisions, and add the verdicts."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
@@ -21,7 +19,7 @@ from e2e.runner.verdict import FailedRequest, failed_requests, judge_times, judg
 from forge.api import FaultSpan, MeasuredTime, TimelineEvent, Traffic
 from forge.errors import ForgeError
 
-StepCallback = Callable[[Scenario, Step, StepResult | None], None]
+type StepCallback = Callable[[Scenario, Step, StepResult | None], None]
 _LOG_FLUSH_S = 0.5
 """The seconds to wait before reading an edge's access log, which is written in batches."""
 

@@ -4,8 +4,6 @@ Polling only discovers a revision. Its time is the component's own: `generated_a
 `accepted_at` in the /status of overlay-sync and of the edge. A lab runs on one machine, with one clock.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

@@ -4,8 +4,6 @@ A step performs an action and then runs checks. A check inspects the lab once an
 `eventually` retries it.
 """
 
-from __future__ import annotations
-
 import secrets
 import threading
 import time
@@ -59,8 +57,8 @@ class Evidence:
     within_s: float = 0.0
 
 
-Check = Callable[["ScenarioContext"], Evidence]
-Action = Callable[["ScenarioContext"], None]
+type Check = Callable[[ScenarioContext], Evidence]
+type Action = Callable[[ScenarioContext], None]
 
 
 def _no_action(_: ScenarioContext) -> None:

@@ -1,7 +1,5 @@
 """Send background chat requests over a few connections, and find out who served each."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence

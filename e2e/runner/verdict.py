@@ -1,7 +1,5 @@
 """Judge a scenario's background traffic and measured times."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

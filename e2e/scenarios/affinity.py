@@ -1,7 +1,5 @@
 """A session stays on its provider, moves only if that provider fails, and does not move back."""
 
-from __future__ import annotations
-
 from e2e.bounds import Bound
 from e2e.lab.grid_lab import EAST, EAST_A, EAST_B, EAST_CLUSTERS, SIM_B
 from e2e.runner.scenario import Check, CheckPending, Evidence, Scenario, ScenarioContext, Step

@@ -3,8 +3,6 @@
 Simulators play the APIs.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Collection
 

@@ -3,8 +3,6 @@
 A check that a provider gateway rejects a certificate is paired with one that it accepts the edge's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from e2e.lab.grid_lab import EAST, GATEWAY_PORT, US, WEST

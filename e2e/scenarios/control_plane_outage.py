@@ -1,7 +1,5 @@
 """Stop the control cluster until the overlay is stale, then start it and wait until it has rejoined."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

@@ -1,7 +1,5 @@
 """Drain a site in two stages: new sessions first, then existing ones."""
 
-from __future__ import annotations
-
 from e2e.bounds import Bound
 from e2e.lab.grid_lab import EAST, WEST
 from e2e.runner.scenario import Action, Scenario, ScenarioContext, Step

@@ -1,7 +1,5 @@
 """The `edge_loss` scenario: kill one edge of a grid-fleet lab, and check that the other takes over."""
 
-from __future__ import annotations
-
 from e2e.lab.fleet import EDGES, edge_service
 from e2e.lab.grid_lab import EU, US
 from e2e.runner.scenario import Step

@@ -4,8 +4,6 @@ It has seventeen steps. Step 5 stops both east simulators gracefully. Step 17 ki
 to the other.
 """
 
-from __future__ import annotations
-
 from e2e.bounds import Bound
 from e2e.lab.grid_lab import (
     CONTROL,

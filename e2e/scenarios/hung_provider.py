@@ -1,7 +1,5 @@
 """The `hung_provider` scenario: pause a model server, which then accepts connections but is silent."""
 
-from __future__ import annotations
-
 import time
 
 from e2e.bounds import Bound

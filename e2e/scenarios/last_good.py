@@ -1,7 +1,5 @@
 """Corrupt the overlay in several ways: the edge keeps the last good one until it is repaired."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Each edge prefers providers in its own region and ignores location headers from clients."""
 
-from __future__ import annotations
-
 from e2e.lab.grid_lab import EAST, EU, US, WEST
 from e2e.runner.scenario import Check, CheckPending, Evidence, Scenario, ScenarioContext, Step
 from e2e.steps import checks, routing, steady_state

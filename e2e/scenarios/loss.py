@@ -1,7 +1,5 @@
 """Kill and restore a region. Short, so that it can be repeated to measure failover times."""
 
-from __future__ import annotations
-
 from e2e.bounds import Bound
 from e2e.lab.grid_lab import EAST, EAST_CLUSTERS, SIM_A, SIM_B
 from e2e.runner.scenario import Scenario, Step

@@ -3,8 +3,6 @@
 The scenario kills an edge and the shared store along the way.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from dataclasses import replace

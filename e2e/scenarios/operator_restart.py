@@ -1,7 +1,5 @@
 """Remove the leading operator and check that its successor keeps the routes."""
 
-from __future__ import annotations
-
 from e2e.bounds import Bound
 from e2e.lab.grid_lab import CONTROL, EAST, US
 from e2e.lab.kube import CORE, LEASE, Object

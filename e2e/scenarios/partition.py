@@ -1,7 +1,5 @@
 """Cut a provider site off from the grid, and heal the partition."""
 
-from __future__ import annotations
-
 from e2e.bounds import Bound
 from e2e.lab.fleet import EDGES, edge_service
 from e2e.lab.grid_lab import EAST, EAST_CLUSTERS, WEST

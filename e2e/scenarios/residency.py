@@ -3,8 +3,6 @@
 It turns on JWTs, per-tenant limits on regions and external APIs, sovereignty zones and the failback ramp.
 """
 
-from __future__ import annotations
-
 import secrets
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Drain and restart each edge of a fleet in turn, while it has open streams."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator

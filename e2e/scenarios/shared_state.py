@@ -1,7 +1,5 @@
 """The `shared_state` scenario: both edges of a fleet share session bindings and a tenant's quota."""
 
-from __future__ import annotations
-
 from e2e.lab.grid_lab import EU, US
 from e2e.runner.scenario import Step
 from e2e.steps import fleet, shared_state

@@ -1,7 +1,5 @@
 """Add a site and a model with one resource each, without touching a gateway."""
 
-from __future__ import annotations
-
 from e2e.lab.grid_lab import CONTROL, EAST, EDGE, EU, US, WEST, WEST_CLUSTER
 from e2e.lab.kube import GRID
 from e2e.runner.scenario import (

@@ -1,7 +1,5 @@
 """Add delay and packet loss between the regions, and check that every provider stays open."""
 
-from __future__ import annotations
-
 import time
 from contextlib import closing
 

@@ -3,8 +3,6 @@
 The edges must keep serving, and share sessions and quotas again once it is back.
 """
 
-from __future__ import annotations
-
 from e2e.bounds import Bound
 from e2e.lab.fleet import EDGES, STORE
 from e2e.lab.grid_lab import EAST, US

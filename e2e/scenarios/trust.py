@@ -3,8 +3,6 @@
 It trusts the sites by their CA, uses up a budget, revokes a site, and restarts edge-control's operators.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import secrets

@@ -1,7 +1,5 @@
 """Serve a pod through a gateway in its own cluster, configured only by mounted ConfigMaps."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 

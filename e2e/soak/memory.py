@@ -1,7 +1,5 @@
 """Check that an edge's resident memory and file descriptors stayed flat, from Prometheus's samples."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Sequence

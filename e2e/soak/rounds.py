@@ -3,8 +3,6 @@
 Each round therefore has its own verdict on the background traffic.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import time

@@ -1,7 +1,5 @@
 """Actions on a lab: requests, faults and their reversal. Faults are marked on the timeline."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Collection, Mapping

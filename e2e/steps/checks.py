@@ -1,7 +1,5 @@
 """Checks on responses, overlays, the edge's status and process restarts."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Collection, Mapping
@@ -15,7 +13,7 @@ from e2e.runner.scenario import Action, Check, CheckFailed, CheckPending, Eviden
 from grid.contract.overlay import Admission, Candidate, Overlay
 from grid.contract.reasons import OverlayRejected, RejectReason
 
-OverlayCondition = Callable[[Overlay], "str | None"]
+type OverlayCondition = Callable[[Overlay], str | None]
 """A test of an overlay, which returns None if it passes, or else a description of the mismatch."""
 
 SIMULATORS = "app in (sim, sim-a, sim-b)"

@@ -1,7 +1,5 @@
 """Steps on a grid-fleet lab: faults that are recorded as outages, and the fleet's reaction to them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from contextlib import closing, suppress

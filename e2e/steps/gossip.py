@@ -5,8 +5,6 @@ provider in each site, reopen it, and wait for the overlay to show both changes.
 enough: a site that has gone silent also becomes existing_only. sim-a stays open and serves the traffic.
 """
 
-from __future__ import annotations
-
 from e2e.bounds import Bound
 from e2e.lab.grid_lab import EAST, EAST_A, EAST_B, WEST, WEST_CLUSTER
 from e2e.runner.scenario import Check, Evidence, ScenarioContext, eventually

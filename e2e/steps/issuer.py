@@ -1,7 +1,5 @@
 """A JWT issuer on this machine's loopback address, which only the embedded runtime's gateways can reach."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

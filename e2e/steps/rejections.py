@@ -1,7 +1,5 @@
 """Check that a server rejects a request, and for the expected reason."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from e2e.lab.http_client import Endpoint

@@ -1,7 +1,5 @@
 """Checks that send requests and find out from the logs where they were routed."""
 
-from __future__ import annotations
-
 import secrets
 from collections import Counter
 from collections.abc import Mapping, Sequence

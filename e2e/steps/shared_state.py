@@ -1,7 +1,5 @@
 """Checks on the quota and the session bindings that a fleet's edges share through the store."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import time

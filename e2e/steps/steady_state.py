@@ -3,8 +3,6 @@
 Every scenario starts from that state and returns the lab to it.
 """
 
-from __future__ import annotations
-
 import time
 
 from e2e.lab.grid_lab import CANDIDATES, EU, US, LabUnavailable

@@ -1,7 +1,5 @@
 """Create objects that last for one scenario. A label finds them again, even after a killed run."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

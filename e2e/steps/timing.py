@@ -1,7 +1,5 @@
 """Checks that measure how long the grid takes to react. The verdict compares each with its bound."""
 
-from __future__ import annotations
-
 import time
 
 from e2e.bounds import Bound

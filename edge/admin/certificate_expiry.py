@@ -1,7 +1,5 @@
 """Readiness check for certificate expiry. Dates are read when a configuration is activated."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

@@ -5,8 +5,6 @@
 TLS address for the operator.
 """
 
-from __future__ import annotations
-
 import ssl
 import time
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ reports the findings in `/status?limits`, and the operator, which knows whether 
 them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pydantic.alias_generators import to_camel

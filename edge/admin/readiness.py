@@ -5,8 +5,6 @@ the required routes. A new gateway also waits for the keys and spend in its shar
 failure does not affect readiness while another candidate is open.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

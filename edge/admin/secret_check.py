@@ -4,8 +4,6 @@ A gateway that loses them keeps serving from memory, but it would miss revocatio
 Invalid content does not fail readiness, because one bad Secret would take out every gateway at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 A gateway with several overlays reports the first, but its readiness covers all of them.
 """
 
-from __future__ import annotations
-
 from msgspec import UNSET
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Gauges of the overlay, the sessions and readiness, read at each scrape."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 
@@ -13,7 +11,7 @@ from edge.telemetry.metrics import EdgeMetrics
 from grid.contract.status import NotReady
 from grid.telemetry.metrics import Label
 
-Values = Mapping[tuple[str, ...], float]
+type Values = Mapping[tuple[str, ...], float]
 
 
 def register_gauges(metrics: EdgeMetrics, readiness: Readiness) -> None:

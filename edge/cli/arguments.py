@@ -1,7 +1,5 @@
 """The command line of `praxis-edge`."""
 
-from __future__ import annotations
-
 import argparse
 from contextlib import suppress
 from datetime import date

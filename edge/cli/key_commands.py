@@ -1,7 +1,5 @@
 """`praxis-edge key`, which works on files and needs no running gateway."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """Write the output of the `praxis-edge` commands to stdout."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 

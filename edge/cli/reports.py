@@ -1,7 +1,5 @@
 """The output of `praxis-edge usage` and `praxis-edge key list`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import batched, groupby

@@ -1,7 +1,5 @@
 """`praxis-edge reprice` and `mark-copy`, which correct recorded spend without a running gateway."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import time

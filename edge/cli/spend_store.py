@@ -3,8 +3,6 @@
 Every function blocks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Lay out the tables of the `praxis-edge` commands, which may have a million rows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import batched
 

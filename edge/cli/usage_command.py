@@ -1,7 +1,5 @@
 """`praxis-edge usage`, which changes no file and needs no running gateway."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -4,8 +4,6 @@ A cluster can be defined at the top level, inside a `load_balancer`, or in both 
 Praxis AI's files use both, with the health check at the top level.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ free thread looks the same from outside. Silence therefore only moves new reques
 ones. Waiting requests end only if the cluster's `freeze_check` has `ends_requests`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

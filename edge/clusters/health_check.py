@@ -1,7 +1,5 @@
 """Active and passive health checks. They set `Endpoint.healthy`, which the connection pool reads."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Probes and real requests update the same state, with separate thresholds. The po
 unless it is in panic mode. With none left it responds with 503, and an edge tries its next candidate.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """Load the operator's topology files as upstream clusters, provider routes and credentials."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Read the URL of an OpenAI-compatible API, in the forms that vendors document and people paste."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from urllib.parse import urlsplit

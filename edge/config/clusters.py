@@ -1,7 +1,5 @@
 """Pydantic models of upstream clusters, whether written in the file or rendered as a topology."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Any, Literal
 

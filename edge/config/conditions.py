@@ -1,7 +1,5 @@
 """Filter conditions: `when` and `unless` clauses on the normalised path, method and headers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Annotated
 
@@ -11,9 +9,9 @@ from edge.config.headers import HeaderMatches
 from edge.config.paths import check_match_path, normalise
 from edge.config.strict import StrictModel, rule
 
-RequestPredicate = Callable[[bytes, bytes, Mapping[bytes, bytes]], bool]
+type RequestPredicate = Callable[[bytes, bytes, Mapping[bytes, bytes]], bool]
 """A test of a request, called with its method, raw path and headers."""
-ReplyPredicate = Callable[[int, Callable[[bytes], bytes | None]], bool]
+type ReplyPredicate = Callable[[int, Callable[[bytes], bytes | None]], bool]
 """A test of a response, called with its status and a function that returns a header's value."""
 
 

@@ -4,8 +4,6 @@ Scalars follow YAML 1.2, by the same rules as forge.yaml. Merge keys (`<<`) are 
 are errors, and alias expansion is bounded.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import Any

@@ -3,8 +3,6 @@
 Other text is left alone, so a header value or body can contain a literal `${`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Validate configured header names and values, rejecting any that could break message framing."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The issuers whose JWTs are accepted, for the `jwt_auth` filter and the short form."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Literal
 from urllib.parse import urlsplit

@@ -3,8 +3,6 @@
 The file may be in the short or the full form, and is checked as it was written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 
@@ -19,7 +17,7 @@ _PRICE_NAMES: Final = tuple(f"{name}_price" for name in Price.model_fields)
 _LIMITS: Final = (*BUDGETS, *QUOTA_WINDOWS_S)
 _UPSTREAMS_OWN: Final = frozenset(("set_params", "default_params", "fixed_params", "params"))
 
-Problems = tuple[ConfigProblem, ...]
+type Problems = tuple[ConfigProblem, ...]
 
 
 def find_mistakes(document: YamlDocument) -> tuple[Problems, Problems]:

@@ -3,8 +3,6 @@
 No other file is opened here. Filter options are validated by `edge.filters.registry`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -269,7 +267,7 @@ def lacks_sni(cluster: Cluster) -> bool:
     return cluster.tls is not None and cluster.tls.verify and cluster.tls.sni is None
 
 
-Rule = Callable[[Gateway], Iterator[tuple[Path, str]]]
+type Rule = Callable[[Gateway], Iterator[tuple[Path, str]]]
 RULES: tuple[Rule, ...] = (
     _names_are_unique,
     _filter_names_are_unique,

@@ -4,8 +4,6 @@ Clusters are in `edge.config.clusters`, cross-object rules in `edge.config.load`
 each filter. Durations are milliseconds unless the field name says seconds.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from pydantic import ConfigDict, Field, field_validator

@@ -1,7 +1,5 @@
 """CIDR matching and IP address helpers for the request path."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 from typing import Annotated

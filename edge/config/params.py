@@ -1,7 +1,5 @@
 """Request parameters that the operator sets or drops for one upstream."""
 
-from __future__ import annotations
-
 import json
 from typing import Annotated, Any
 

@@ -3,8 +3,6 @@
 The options are read as they were written, since they are validated only when the filter is built.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Configuration problems with their source positions."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Read an egress proxy's URL, from a setting or from HTTPS_PROXY and NO_PROXY."""
 
-from __future__ import annotations
-
 import ipaddress
 from base64 import b64encode
 from collections.abc import Mapping

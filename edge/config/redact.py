@@ -5,8 +5,6 @@ values of headers and queries. The gateway's own settings are hidden if their na
 key hashes and key paths. Backend credentials never appear in the configuration, which holds only their paths.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -5,8 +5,6 @@ key may be a paid relay or the operator's own, and its connection settings do no
 its requests are recorded as unpriced. With budgets, the file must say.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import PurePath
 

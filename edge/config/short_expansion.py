@@ -4,8 +4,6 @@ The result is plain values that are validated and built like a written file, so 
 differently. Each server is a cluster and a static candidate of `grid_route`; a fallback is an external one.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The short form of the configuration: models, URLs and keys. `edge.config.short_expansion` expands it."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator, Mapping
 from pathlib import PurePath

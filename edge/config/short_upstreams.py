@@ -3,8 +3,6 @@
 The filters prepare a request for each of the servers.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tell whether the files that a configuration was built from have changed since they were read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Configuration models of prices, spending caps and budgets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Literal
 

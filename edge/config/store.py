@@ -1,7 +1,5 @@
 """The top-level `store` options: a Redis or Valkey server that gateways share."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated
 from urllib.parse import urlsplit

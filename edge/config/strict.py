@@ -1,7 +1,5 @@
 """Base class of configuration models: immutable, with no unknown keys and no type coercion."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ So that one error hides no other, an invalid object is taken apart once, from th
 as its closest match, and each nested object is checked by itself. What is valid goes on to the later checks.
 """
 
-from __future__ import annotations
-
 import re
 import types
 import typing

@@ -1,7 +1,5 @@
 """Types and checks for the names, durations and `host:port` addresses in the configuration."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import Annotated

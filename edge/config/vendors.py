@@ -3,8 +3,6 @@
 Only the data in the installed package is used. It is imported on demand, since that takes half a second.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Recognise a background response, whose result and usage the client has to retrieve later."""
 
-from __future__ import annotations
-
 from edge.chain import Request
 from edge.filters.json_object import read_members
 from edge.telemetry.model_calls import api_path

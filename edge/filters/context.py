@@ -4,8 +4,6 @@ A filter class has an options model `config` and a method `build(options, contex
 reload, such as rate limit buckets, comes from `context.state`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -3,8 +3,6 @@
 The same decision is used to rewrite the request body and to estimate the tokens to reserve for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@
 request itself moves to another candidate is decided in `edge.filters.grid_route.failover`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from email.utils import mktime_tz, parsedate_tz
 from typing import Final, Literal

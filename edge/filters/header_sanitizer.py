@@ -4,8 +4,6 @@ Clients must not be able to spoof their region, tenant or route. Listeners whose
 `peer_identity_trust` keep the routing headers, which come from a trusted gateway.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 

@@ -6,8 +6,6 @@ the headers that its configuration sets or keeps, and the provider gateway passe
 own configuration sets or keeps, and the standard API headers in `API_HEADERS`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Read and edit the top level of a JSON object, leaving its values encoded."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

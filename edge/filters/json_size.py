@@ -4,8 +4,6 @@ Parsing costs time and memory for each member, so a few megabytes of tiny member
 request. Counting punctuation is a hundred times faster, and long strings such as images can be skipped.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 _MAX_MEMBERS: Final = 250_000  # of all objects together; a conversation that fills a context has far fewer

@@ -4,8 +4,6 @@ This built-in filter runs directly before routing, in a chain where some API key
 time.
 """
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Replace the model in a request body that json_body_field has validated."""
 
-from __future__ import annotations
-
 import msgspec
 
 from edge.chain import Exchange, Request, Response, refuse

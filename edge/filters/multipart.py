@@ -4,8 +4,6 @@ Form libraries tolerate preambles, bare LF, folded headers and encoded names, ea
 must read the model that was authorized, so only the plain form that clients send is accepted here.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 
@@ -23,7 +21,7 @@ _DISPOSITION = re.compile(
 )
 _TEXT = re.compile(rb"text/plain" + _CHARSET, re.IGNORECASE)
 _MALFORMED = "The multipart form is malformed or ambiguous"
-_Part = tuple[re.Match[bytes], dict[bytes, bytes], slice]
+type _Part = tuple[re.Match[bytes], dict[bytes, bytes], slice]
 
 
 def is_multipart(content_type: bytes) -> bool:

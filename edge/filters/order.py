@@ -1,14 +1,12 @@
 """Validate the order of a filter chain from each filter's Traits, reporting all problems at once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
 from edge.chain import Step, Traits
 
-ClientCertMode = Literal["none", "request", "require"]
+type ClientCertMode = Literal["none", "request", "require"]
 
 
 @dataclass(frozen=True, slots=True)

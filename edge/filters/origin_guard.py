@@ -4,8 +4,6 @@ A page can POST to any address that its browser reaches, loopback included, with
 serves no page of its own, so an `Origin` is always another site's, unless `cors` allows it.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from edge.chain import Exchange, Response, Traits, refuse

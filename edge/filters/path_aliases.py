@@ -1,7 +1,5 @@
 """Handle the other paths at which clients ask for an inference API, such as `/rerank` for `/v1/rerank`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from edge.chain import Request

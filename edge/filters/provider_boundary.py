@@ -4,8 +4,6 @@ This applies to chains that route to providers or inject their credentials. A pl
 cookies and other headers through.
 """
 
-from __future__ import annotations
-
 import re
 from typing import ClassVar, Final
 

@@ -1,7 +1,5 @@
 """The registry of filter types, and construction of each listener's filter chain."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 `edge.server.service` increments the active-request gauge, and this filter decrements it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 

@@ -1,7 +1,5 @@
 """Read the secret files that filters name, and the error of a filter that cannot be built."""
 
-from __future__ import annotations
-
 import os
 import stat
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Count the requests in flight and the queued prompt tokens at each backend across worker processes."""
 
-from __future__ import annotations
-
 from edge.filters.context import FilterContext
 from edge.routing.balancing.load import MAX_BACKENDS, Backend, Load
 from edge.shared_memory import SharedTable

@@ -1,7 +1,5 @@
 """Bounded token bucket tables, shared by the filters that limit rates."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Replace a key file so that whoever could read it still can. The gateway may run as another user."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import stat

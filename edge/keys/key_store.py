@@ -3,8 +3,6 @@
 The file is replaced in one step, so a running gateway reads either the old keys or the new ones.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

@@ -6,8 +6,6 @@ They are in a file beside the key file, with `SHA256 NAME` on each line, because
 only known fields. A name grants nothing, so a line that cannot be read is skipped.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

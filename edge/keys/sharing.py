@@ -9,8 +9,6 @@ The hash `PREFIX:keys` has a record under each signature: `SIGNATURE key JSON`, 
 The field `stamp` changes with every write.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import json

@@ -3,8 +3,6 @@
 It is read from one gateway's usage file. Every function blocks.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple

@@ -3,8 +3,6 @@
 These totals, called the file's books, are what gateways share through the store. Every function blocks.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final

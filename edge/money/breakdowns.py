@@ -7,8 +7,6 @@ A file keeps those of its own books under NO_STORE, and received ones under the 
 0.7.0 write none, and ignore them. Functions that take a database block.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from operator import attrgetter

@@ -5,8 +5,6 @@ therefore reserves the most that it can cost. A request is sent while the spend 
 reservations is below each cap, so the bill exceeds a cap by one request at most.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
@@ -19,7 +17,7 @@ from edge.money.prices.tariffs import ANY_EXTERNAL, UNPRICED, Payee, Payer, Scop
 from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
 from edge.money.storage.usage_file import ROUNDING_USD, Amounts, UsageKey
 
-Costs = dict[tuple[str, Scope], float]
+type Costs = dict[tuple[str, Scope], float]
 """USD by day and scope."""
 
 

@@ -10,8 +10,6 @@ The file's own usage records stay as they are. Every function blocks, and runs w
 transaction.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from edge.money.shares import NO_STORE, Item, Share

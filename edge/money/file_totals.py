@@ -6,8 +6,6 @@ included.
 Every function blocks, and takes scratch copies of the files.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from operator import attrgetter

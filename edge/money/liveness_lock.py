@@ -6,8 +6,6 @@ would mean nothing in another container, and a lease would end during a stall.
 Call these functions within a transaction. They block, and raise OSError.
 """
 
-from __future__ import annotations
-
 import fcntl
 import glob
 import secrets

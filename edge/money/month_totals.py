@@ -4,8 +4,6 @@ Caps need only today and the whole month, so the month's other days are added up
 The totals of upstreams come from the table `sums`, and a tenant's from its own rows.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

@@ -8,8 +8,6 @@ They are in the file, so that its workers spend one share together and a restart
 created on first use. Everything here blocks.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """The days and months of caps and budgets, which begin at 00:00 UTC. Times are Unix seconds."""
 
-from __future__ import annotations
-
 import calendar
 import time
 from typing import Final

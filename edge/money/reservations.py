@@ -6,8 +6,6 @@ that 0.5.0, which knows only upstreams, can share the file.
 Call these functions within a transaction. They block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

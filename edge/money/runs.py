@@ -8,8 +8,6 @@ where the past that two copies have in common therefore counts once. Requests do
 `edge.money.copies` deals with copies of files that recorded no runs.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Mapping
 from typing import TYPE_CHECKING

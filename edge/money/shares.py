@@ -12,8 +12,6 @@ books finds what no writer has booked, such as the requests of a release without
 Functions that take a database block.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Carry a provider gateway's refusal at a spending cap to the edge, whose client gets the same error."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

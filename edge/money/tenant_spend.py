@@ -1,7 +1,5 @@
 """Count each tenant's spend in this process, for the Grid operator to collect from `/status`."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Final
 

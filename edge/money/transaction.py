@@ -5,8 +5,6 @@ under one write lock, and two processes can never be granted the same money. Wit
 gateways' spend and reservations count too: see `edge.money.shares`.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 from collections import Counter

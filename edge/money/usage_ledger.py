@@ -3,8 +3,6 @@
 It is separate from the metrics and logs, because those may not name a tenant.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from edge.money.storage.usage_file import Amounts, UsageKey

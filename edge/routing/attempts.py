@@ -1,7 +1,5 @@
 """Limit failover to another candidate: by count and time for each request, and across all requests."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ A route is open if a request without a session would find a candidate. Candidate
 sessions do not count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container
 
 from edge.routing.eligibility import open_to_new, resident

@@ -6,8 +6,6 @@ attempts to apply. The other filters depend only on the candidates, so a snapsho
 each route as `Choices`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
@@ -15,8 +13,8 @@ from edge.routing.decision import Decision, Reason
 from edge.routing.sessions.affinity import lp
 from grid.contract.overlay import FULL_PERCENT, Admission, Candidate, Tier
 
-Candidates = tuple[Candidate, ...]
-Groups = tuple[Candidates, ...]
+type Candidates = tuple[Candidate, ...]
+type Groups = tuple[Candidates, ...]
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,8 +8,6 @@ Degraded only warns. Not ready removes the gateway from its traffic manager but 
 fails readiness, and rejects requests only with `hard_expiry: reject`. Streams in flight are unaffected.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

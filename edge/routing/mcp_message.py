@@ -1,7 +1,5 @@
 """The parts of an MCP request that authorization and routing use."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,13 +1,11 @@
 """Find the JSON-RPC response in an MCP server's reply, which is a JSON body or an event stream."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 
 MAX_BYTES: Final = 4 * 1024 * 1024
 
-Json = dict[str, Any]
+type Json = dict[str, Any]
 
 
 class ResponseReader:

@@ -4,8 +4,6 @@ Each configuration has an OverlayView, indexed by its own clusters; two coexist 
 overlay swaps the snapshot of every view. `edge.overlay_reload` does the file I/O.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field, replace

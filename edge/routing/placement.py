@@ -4,8 +4,6 @@ Only the binding table is modified. After a failed attempt, another call with th
 rebinds the session to the next one.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

@@ -4,8 +4,6 @@ Selection, failover, stored responses and model listings all read the derived sn
 reach an excluded candidate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
@@ -15,7 +13,7 @@ from edge.routing.snapshot import Capability, Route, Snapshot, build_route
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import TIER_ORDER, Candidate, Tier
 
-Regions = frozenset[str] | None
+type Regions = frozenset[str] | None
 """The allowed regions, or None for any. A candidate without a region is in none of them."""
 
 

@@ -16,8 +16,6 @@ be the nearest when Grid ranks by score. A stale candidate gets new work only if
 Nothing here reads a clock or changes stored state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container
 from dataclasses import dataclass
 from enum import StrEnum

@@ -8,8 +8,6 @@ unknown site must not freeze the routes to all others. A cluster that points at 
 candidate's counts as not configured: the overlay and the topology are separate files, and either may lag.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -18,7 +16,7 @@ from edge.routing.decision import Reason
 from edge.routing.eligibility import Candidates, Choices, choices
 from grid.contract.overlay import FULL_PERCENT, TIER_ORDER, Candidate, Overlay
 
-Capability = tuple[str, str]
+type Capability = tuple[str, str]
 """The key of a route: its kind, such as a model or a tool, and its name, as the overlay spells them."""
 
 

@@ -4,8 +4,6 @@ This runs for `praxis-edge -t`, which only validates, at start-up and on each re
 are read here. Live traffic is unaffected until the server activates the result.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterator
 from functools import partial

@@ -4,8 +4,6 @@
 `--expand` prints the full configuration that a short-form file stands for.
 """
 
-from __future__ import annotations
-
 import yaml
 
 from edge.config.document import dump_yaml

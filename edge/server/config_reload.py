@@ -6,8 +6,6 @@ logged and counted once, and retried when one of its files changes. The active o
 that API keys removed from the files are revoked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

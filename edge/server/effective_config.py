@@ -1,7 +1,5 @@
 """Compute the effective configuration: the loaded one with all defaults, also of filter options."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -5,8 +5,6 @@ marker file `NAME.joining` keeps that state across a restart. A gateway without 
 outage of the store.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Pass health check results to the server health registry, and log and count its state changes."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

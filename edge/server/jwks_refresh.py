@@ -1,7 +1,5 @@
 """Fetch the signing keys of `jwt_auth` filters in the background, each issuer on its own."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -6,8 +6,6 @@ Linux's abstract namespace, which is named after its configuration file. The soc
 answer has only a hash of each unreadable file's path.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

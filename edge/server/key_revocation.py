@@ -4,8 +4,6 @@ A broken certificate or a typo must not keep a revoked key working. A rejected r
 because the limits and grants written for that key are not active.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 `edge.keys.sharing` does the merging. New keys take effect when the key file is reloaded.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

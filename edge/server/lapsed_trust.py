@@ -3,8 +3,6 @@
 TLS verifies a peer once, in the handshake, and a busy connection could otherwise be used without end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from edge.clusters.build import ManagedCluster

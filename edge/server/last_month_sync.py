@@ -3,8 +3,6 @@
 No cap depends on that month, so the sync runs beside the usage saver, and no request waits for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from contextlib import closing, suppress

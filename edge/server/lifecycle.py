@@ -6,8 +6,6 @@
 ones. Only binding an address can fail, and then the old configuration stays active.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ Usage is sampled a few times a second, and requests only read the result. New re
 in flight can finish.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import resource

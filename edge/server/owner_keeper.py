@@ -1,7 +1,5 @@
 """The background task that saves who got each response ID, and looks up those that this process lacks."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

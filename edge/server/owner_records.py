@@ -5,8 +5,6 @@ separate, so that a record never holds up a paid request's transaction. If Redis
 records are sent to it again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

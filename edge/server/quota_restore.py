@@ -1,7 +1,5 @@
 """Start the daily token quotas of a gateway without a store from the totals in its usage file."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from pathlib import Path

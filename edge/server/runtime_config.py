@@ -1,7 +1,5 @@
 """A fully built configuration, and the process-wide context shared by all configurations."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from hashlib import sha256

@@ -4,8 +4,6 @@ An Exchange runs one request through the filters. While the gateway is overloade
 instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Export the spans of `tracing` filters in a thread, so that no request waits for a collector."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -14,8 +14,6 @@ A store that does not know a session's latest exchange was emptied or restored. 
 a session with a new name, since a backup that is restored later has a high number under the old one.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Iterable, Sequence

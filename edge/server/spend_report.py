@@ -1,7 +1,5 @@
 """Export spend and spending caps as gauges, and warn when the usage file has lost earlier spend."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Sequence
 
@@ -16,7 +14,7 @@ log = logging.getLogger("edge.usage")
 
 _CENT = 0.01
 
-Samples = dict[tuple[str, ...], float]
+type Samples = dict[tuple[str, ...], float]
 
 
 class SpendReporter:

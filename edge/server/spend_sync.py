@@ -8,8 +8,6 @@ requests have arrived by then, one exchange does that and announces them.
 The arrival time of the oldest request waiting under a cap is stored too, so that gateways take turns.
 """
 
-from __future__ import annotations
-
 import logging
 import secrets
 import time

@@ -1,7 +1,5 @@
 """Save the `usage` filters' in-memory journals to their usage files, and sync those with the store."""
 
-from __future__ import annotations
-
 import asyncio
 import calendar
 import logging

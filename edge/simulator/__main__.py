@@ -1,7 +1,5 @@
 """The `praxis-sim` command, also `python -m edge.simulator`."""
 
-from __future__ import annotations
-
 import signal
 import sys
 

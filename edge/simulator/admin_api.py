@@ -6,8 +6,6 @@ PUT, DELETE  /load             {"queue": 40, "kv": 0.9}
 GET          /livez, /metrics, /status
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial

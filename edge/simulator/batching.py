@@ -4,8 +4,6 @@ A server works in steps. Each decodes one token for every running request, and s
 budget on waiting prompts, oldest first. So a long prompt delays the first token of everything behind it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

@@ -1,7 +1,5 @@
 """Bearer token authentication, with a fixed token or a file that may be rotated."""
 
-from __future__ import annotations
-
 import hmac
 from dataclasses import dataclass
 from pathlib import Path

@@ -16,8 +16,6 @@ affected fraction, fixed by seed and request ID) apply to `hang`, `error`, `rese
 `error` accept `scope: all` to affect `/health` and `/metrics` too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Literal
@@ -26,7 +24,7 @@ import msgspec
 
 from edge.simulator import tokens
 
-Kind = Literal["down", "slow", "hang", "error", "reset", "malformed", "capacity", "unhealthy"]
+type Kind = Literal["down", "slow", "hang", "error", "reset", "malformed", "capacity", "unhealthy"]
 KINDS: tuple[Kind, ...] = ("down", "slow", "hang", "error", "reset", "malformed", "capacity", "unhealthy")
 
 

@@ -1,7 +1,5 @@
 """Simulated prefill and inter-token latency."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -4,13 +4,11 @@ A request runs, waits in FIFO order or is refused. A running request holds KV bl
 completion. Prompt blocks stay in a prefix cache afterwards.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from dataclasses import dataclass, field
 from typing import Literal
 
-QueueState = Literal["running", "waiting", "refused"]
+type QueueState = Literal["running", "waiting", "refused"]
 
 
 @dataclass(slots=True)

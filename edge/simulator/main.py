@@ -1,7 +1,5 @@
 """Entry point of `praxis-sim`: reads flags and environment, runs until SIGTERM or SIGINT."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

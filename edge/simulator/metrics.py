@@ -3,8 +3,6 @@
 `--metrics all` adds llm-d's names, and `praxis_sim_*` gauges that need no quantile or rate computation.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from edge.simulator.load import LoadModel

@@ -1,7 +1,5 @@
 """Decode OpenAI API requests and encode their responses."""
 
-from __future__ import annotations
-
 import base64
 import struct
 from dataclasses import dataclass
@@ -9,7 +7,7 @@ from typing import Any, Literal
 
 import msgspec
 
-Api = Literal["chat", "completion"]
+type Api = Literal["chat", "completion"]
 _IDS = {"chat": "chatcmpl", "completion": "cmpl"}
 _OBJECTS = {"chat": "chat.completion", "completion": "text_completion"}
 

@@ -1,7 +1,5 @@
 """Run the simulator's API and admin listeners. The `down` fault closes the API listener."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """A FIFO queue that makes requests wait for capacity in the load model."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Log and count each simulator request once, when it ends."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
 

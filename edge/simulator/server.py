@@ -4,8 +4,6 @@ A request passes the `hang` and `error` faults, authentication and the queue bef
 `finally` block counts and logs it however it ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable
@@ -31,7 +29,7 @@ _MAX_BODY = 8 * 1024 * 1024
 _UNPRINTABLE = re.compile(r"[^\x20-\x7e]")
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
-ApiHandler = Callable[[web.Request, RequestRecord], Awaitable[web.StreamResponse]]
+type ApiHandler = Callable[[web.Request, RequestRecord], Awaitable[web.StreamResponse]]
 
 
 @dataclass(slots=True)

@@ -1,7 +1,5 @@
 """Simulator settings from flags and environment variables."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Run the batch model's steps on the event loop, and wake the requests that wait for them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A token is up to 4 characters with one following whitespace character, or a run 
 enough for counting, and joining the tokens restores the text exactly.
 """
 
-from __future__ import annotations
-
 import hashlib
 import random
 import re

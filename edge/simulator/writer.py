@@ -1,7 +1,5 @@
 """Write a completion as JSON or an event stream, applying the `reset` and `malformed` faults."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 

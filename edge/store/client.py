@@ -4,8 +4,6 @@ One batch is in flight at a time, so work that arrives meanwhile joins the next 
 bound. A request that needs an answer waits under a deadline. While the store is down, none waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

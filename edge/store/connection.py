@@ -1,7 +1,5 @@
 """One pipelined redis-py connection. Imported only by gateways that have a store."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import ssl

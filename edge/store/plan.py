@@ -1,7 +1,5 @@
 """Read and check the files that the `store` options name."""
 
-from __future__ import annotations
-
 import importlib
 import ssl
 from collections.abc import Callable

@@ -1,14 +1,12 @@
 """A configuration's store settings, and the interfaces of the filters that use the store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from edge.config.store import StoreOptions
 
-Arguments = Sequence[bytes | str | int]
+type Arguments = Sequence[bytes | str | int]
 
 
 @dataclass(frozen=True, slots=True)

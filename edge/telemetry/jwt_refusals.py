@@ -1,7 +1,5 @@
 """The reasons for refusing a JWT, under the names that the metrics and the access log use."""
 
-from __future__ import annotations
-
 from enum import StrEnum, auto
 
 

@@ -5,8 +5,6 @@ writes them, so a slow or stuck reader blocks neither requests nor shutdown. Lin
 fail to be written are dropped and counted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

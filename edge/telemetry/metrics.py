@@ -5,8 +5,6 @@ already identifies a route. There is no `endpoint` label, because each address w
 label values become `other`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 

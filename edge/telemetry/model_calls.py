@@ -1,7 +1,5 @@
 """Decide whether a request runs a model, and so uses tokens."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from edge.config.params import OUTPUT_LIMITS

@@ -1,7 +1,5 @@
 """Send spans with the OpenTelemetry SDK. This module needs the `otlp` extra."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 

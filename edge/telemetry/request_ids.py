@@ -1,7 +1,5 @@
 """Generate request IDs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _LOW: Final = tuple(f"{n:02x}" for n in range(256))

@@ -1,10 +1,8 @@
 """Finished spans as plain values, so that the request path does not call the OpenTelemetry SDK."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
-Attributes = dict[str, str | int | float]
+type Attributes = dict[str, str | int | float]
 
 
 @dataclass(frozen=True, slots=True)

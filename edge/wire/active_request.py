@@ -5,8 +5,6 @@
 Either phase can end the request with a local response.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from edge.wire.encoder import CONTINUE

@@ -9,8 +9,6 @@ however many of them stall, smaller requests still fit.
 A tenant may take most of what the others leave, but not all. So a batch leaves room for the rest of the team.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 DEFAULT_BYTES: Final = 200 * 1024 * 1024

@@ -1,7 +1,5 @@
 """Observe, rewrite or mask each new piece of an upstream response body before the client gets it."""
 
-from __future__ import annotations
-
 from edge.wire.chunks import chunk_payloads
 from edge.wire.handler import BodyObserver, BodyRewriter
 from edge.wire.key_mask import KeyMask, shows_error

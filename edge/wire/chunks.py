@@ -5,8 +5,6 @@ Only a strict subset of RFC 9112, 7.1 qualifies: a size without leading zeros or
 Everything else goes to the parser.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 LAST_CHUNK: Final = b"0\r\n\r\n"

@@ -3,8 +3,6 @@
 They are not Protocols, so that mypyc compiles their use to direct C access.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from edge.wire.connector import Connector

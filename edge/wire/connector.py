@@ -1,7 +1,5 @@
 """Open upstream connections: DNS, TCP and TLS, under the connect timeout."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

@@ -1,7 +1,5 @@
 """Event loop services shared by all connections: timers, the Date header and busy polling."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Final

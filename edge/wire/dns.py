@@ -4,8 +4,6 @@ The system resolver runs in a small thread pool. Without sharing, requests for o
 occupy every thread and block all other lookups.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket
@@ -13,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
-LookUp = Callable[[str], Awaitable[tuple[str, ...]]]
+type LookUp = Callable[[str], Awaitable[tuple[str, ...]]]
 """The type of a DNS lookup function, which returns a name's addresses, preferred first.
 
 It raises OSError, or ValueError for an invalid name.

@@ -8,8 +8,6 @@
 Pipelined requests are served in order. Reading pauses while one is waiting.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from typing import Final, Protocol, cast

@@ -1,7 +1,5 @@
 """Encode HTTP/1.1 heads and chunks."""
 
-from __future__ import annotations
-
 from email.utils import formatdate
 from http import HTTPStatus
 from typing import Final

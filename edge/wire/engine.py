@@ -8,8 +8,6 @@
 Leaving the block closes everything that is still open.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """OpenAI-style JSON error responses. They carry the request ID and reveal no topology."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -5,8 +5,6 @@ reached or the gateway is stopping. A RemoteFault is an upstream failure, and sa
 Their codes are closed sets, suitable for metric labels.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

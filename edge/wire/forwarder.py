@@ -7,8 +7,6 @@ The flag is cleared again if the upstream proves that it processed nothing. A fu
 handler's queue restarts the limits, since the handler bounds both.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -6,8 +6,6 @@ runs. An invalid request gets an error and its connection is closed, since its e
 response becomes a 502, and its connection is never reused.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ A Response from `on_head` or `on_body` skips ahead to `on_reply`. Every call is 
 `on_end` is called exactly once per handler.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, Protocol

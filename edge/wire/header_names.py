@@ -1,7 +1,5 @@
 """Header name normalisation and the hop-by-hop headers."""
 
-from __future__ import annotations
-
 from typing import Final
 
 HOP_BY_HOP: Final = (

@@ -1,7 +1,5 @@
 """TCP and HTTP health probes."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """The timer that notices when a client's event stream has been silent for too long."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

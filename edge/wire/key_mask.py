@@ -4,8 +4,6 @@ The key is overwritten by as many asterisks, so every length and chunk size stay
 are left alone, because a placeholder key such as `not-needed` may well occur in generated text.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Size and time limits for client connections."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from dataclasses import dataclass
 

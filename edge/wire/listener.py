@@ -1,7 +1,5 @@
 """A listening socket with its connection limit and graceful drain."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

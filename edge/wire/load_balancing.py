@@ -10,8 +10,6 @@ equal weights cost nothing extra.
     consistent_hash    the same key, the same endpoint               a share of the keys by weight
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass

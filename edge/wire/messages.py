@@ -4,8 +4,6 @@ Header names are lower-case bytes. The engine removes Host, framing and hop-by-h
 and writes its own afterwards, so a filter cannot break framing.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import Final

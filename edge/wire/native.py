@@ -4,27 +4,27 @@ They handle only the usual case, and return None for anything else. A parser tak
 message boundary, and the size within which the head must end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from importlib import import_module
 from typing import Any, Final
 
-ParseRequest = Callable[[bytes, int], tuple[bytes, bytes, bytes, dict[bytes, bytes], int, int] | None]
+type ParseRequest = Callable[[bytes, int], tuple[bytes, bytes, bytes, dict[bytes, bytes], int, int] | None]
 """The type of the C extension's request head parser.
 
 It returns the method, target, unchecked Host, end-to-end headers, body length and body offset.
 """
 
-ParseResponse = Callable[[bytes, int], tuple[int, list[tuple[bytes, bytes]], bytes | None, int, int] | None]
+type ParseResponse = Callable[
+    [bytes, int], tuple[int, list[tuple[bytes, bytes]], bytes | None, int, int] | None
+]
 """The type of the C extension's response head parser.
 
 It returns the status, end-to-end headers, Content-Length as sent, body length (-1 if chunked) and body
 offset.
 """
 
-Fields = dict[bytes, bytes] | list[tuple[bytes, bytes]]
-EncodeHead = Callable[[bytes, Fields, bytes], bytes | None]
+type Fields = dict[bytes, bytes] | list[tuple[bytes, bytes]]
+type EncodeHead = Callable[[bytes, Fields, bytes], bytes | None]
 """The type of the C extension's HTTP head encoder.
 
 It returns the same bytes as `encoder.join_head`, or None for unusual input, which that function must then

@@ -1,7 +1,5 @@
 """Send a request that the gateway makes for itself, over the same kind of connection as a client's."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final
@@ -15,7 +13,7 @@ from edge.wire.upstream import UpstreamConnection, UpstreamRequest
 
 _KEPT_BYTES: Final = 4096
 
-OnOutcome = Callable[[int | Cause, bytes], None]
+type OnOutcome = Callable[[int | Cause, bytes], None]
 """The callback for the result of a request that the gateway sends itself, such as a probe.
 
 It gets the HTTP status and the first 4 KiB of the body, or the Cause of the failure and an empty body.

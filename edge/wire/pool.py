@@ -7,8 +7,6 @@ Idle connections are reused newest first, since those are the least likely to ha
 expire after `caps.idle_s`.
 """
 
-from __future__ import annotations
-
 import math
 import ssl
 from collections.abc import Callable, Collection, Iterable, Sequence

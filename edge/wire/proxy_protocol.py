@@ -1,7 +1,5 @@
 """Read the client address that a TCP load balancer sends in a PROXY protocol header, version 1 or 2."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Container
 from dataclasses import dataclass

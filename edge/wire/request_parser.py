@@ -10,8 +10,6 @@ A large body of known length is read directly into the buffer from `room`, so it
 Everything else uses one process-wide buffer, of which no view may be kept.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

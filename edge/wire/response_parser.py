@@ -7,8 +7,6 @@ connection must not be reused.
 Reads that hold only complete chunks bypass llhttp, as do the usual heads where the C extension is built.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import httptools

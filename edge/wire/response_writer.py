@@ -4,8 +4,6 @@ Each event causes at most one write, and nothing waits for more data: the head l
 the body. The handler's `on_end` runs exactly once.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from edge.wire.chunks import LAST_CHUNK, chunk_payloads

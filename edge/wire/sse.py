@@ -4,8 +4,6 @@ A broken stream ends with an error event, so that clients cannot mistake it for 
 chunk is omitted too, for clients that only check the framing.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -5,8 +5,6 @@ when its bucket comes up. Time advances only through the caller. A timer fires u
 never early.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from typing import Final

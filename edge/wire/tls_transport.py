@@ -14,8 +14,6 @@ keeps OpenSSL's buffers small.
 only `connection_lost`, never `eof_received`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Socket-level helpers for asyncio transports and servers."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select

@@ -1,7 +1,5 @@
 """Reach a TLS upstream through an HTTP proxy's CONNECT (RFC 9110, 9.3.6)."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from functools import partial

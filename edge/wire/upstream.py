@@ -1,7 +1,5 @@
 """A connection to an upstream endpoint, either idle in its pool or carrying one request."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The supervisor's admin endpoints. Each request first asks the workers for their current state."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The connection between the supervisor and a worker: numbered messages, and listening sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

@@ -5,8 +5,6 @@ while the files on disk are invalid. A lock that another thread holds would stay
 supervisor builds configurations on its main thread, and its other threads only watch files and write logs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -4,8 +4,6 @@ Each worker writes to its own pipe. If the reader of standard output stalls, the
 drop and count lines as a single process does.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from threading import Lock, Thread

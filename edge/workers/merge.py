@@ -1,7 +1,5 @@
 """Combine the workers' metrics, `/status` and `/details` into those of one gateway."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from operator import add
 from typing import Any

@@ -1,7 +1,5 @@
 """The commands that the supervisor sends to a worker, and the worker's results."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The supervisor's view of its worker processes: send commands, collect results and notice exits."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

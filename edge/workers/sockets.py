@@ -1,7 +1,5 @@
 """The listening sockets, which the supervisor binds and all workers accept from."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack

@@ -5,8 +5,6 @@ which a new worker inherits. A reload has two phases: every worker builds the co
 it only if all of them have read the same files as the supervisor.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

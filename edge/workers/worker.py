@@ -3,8 +3,6 @@
 A worker watches no files and handles no signals. The supervisor tells it when to reload and stop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

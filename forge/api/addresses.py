@@ -1,7 +1,5 @@
 """Find the addresses at which this machine reaches a lab."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import NamedTuple

@@ -1,20 +1,17 @@
 """Durations, and the upper bounds that measured times must stay within."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
 
 from forge.durations import duration_in
 from forge.errors import UsageError
+from forge.frozen import Frozen
 
 type Duration = str | float
 """Seconds, or text such as `500ms`, `5s` or `1m30s`."""
 
 
-@dataclass(frozen=True, slots=True)
-class MeasuredTime:
+class MeasuredTime(Frozen):
     """A measured duration and the bound that it must stay within."""
 
     name: str

@@ -1,7 +1,5 @@
 """Observe who calls whom in an open `Lab`. This serves `fault drill`, and is not part of the public API."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -4,8 +4,6 @@ An async client keeps its connections on the event loop that first used it, and 
 for many tests. So everything is awaited on one loop, which runs in a thread for the life of the process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import os

@@ -1,18 +1,15 @@
 """Find the files of a lab's certificates."""
 
-from __future__ import annotations
-
 import ssl
 import time
-from dataclasses import dataclass
 from pathlib import Path
 
 from forge.errors import UsageError
+from forge.frozen import Frozen
 from forge.host.keystore.layout import KeyStoreLayout
 
 
-@dataclass(frozen=True, slots=True)
-class Certificate:
+class Certificate(Frozen):
     """The paths of a certificate's PEM files. *cert* and *key* are None for a certificate authority."""
 
     ca: Path

@@ -4,11 +4,8 @@ For example, a test proves nothing if no request was sent during its fault. Each
 that says what is missing, or "" if nothing is.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 
 from forge.api.history import CompareAndSet, Read
 from forge.api.observations import (
@@ -21,6 +18,7 @@ from forge.api.observations import (
     Request,
     TimelineEvent,
 )
+from forge.frozen import Frozen
 
 NO_REQUESTS = "no request has finished, so there is nothing to judge"
 HOLD_LONGER = "hold the fault longer, for example with `wait`, or raise the rate"
@@ -57,8 +55,7 @@ It must also take longer than `_SLOW_S`.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Recording:
+class Recording(Frozen):
     """The requests that one `Traffic` has made, with the faults and events of the lab meanwhile.
 
     Attributes:

@@ -1,19 +1,16 @@
 """Parse and validate the keyword arguments of `lab.fault` calls, such as `peers` and `by`. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from forge.api.bounds import invalid, seconds
 from forge.app.faults.network import TrafficOptions
+from forge.frozen import Frozen
 from forge.plan.faults.records import Direction
 from forge.spec.links import fraction
 
 
-@dataclass(frozen=True, slots=True)
-class FaultSettings:
+class FaultSettings(Frozen):
     grace_s: float | None
     traffic: TrafficOptions
     pod: str

@@ -1,7 +1,5 @@
 """Inject and restore faults, as the `fault` commands do."""
 
-from __future__ import annotations
-
 import os
 import re
 import secrets
@@ -9,7 +7,7 @@ import sys
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any, Literal, Self
 
 from forge.api import verdicts
@@ -28,10 +26,11 @@ from forge.app.faults.targets import parse_target
 from forge.app.logs.bundle import workload_logs
 from forge.app.systems import system_of
 from forge.errors import ForgeError, LockHeld, UsageError
+from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.faults.records import Fault, FaultMode, matching_faults
 
-Way = Literal["both", "out", "in"]
+type Way = Literal["both", "out", "in"]
 """The traffic that a fault affects: what its targets send (`out`), what they receive (`in`), or both."""
 
 _AIM_S = 60.0
@@ -41,8 +40,7 @@ class NothingDropped(AssertionError):
     """Raised if a fault dropped no packet or refused no connection, so that the test has proved nothing."""
 
 
-@dataclass(frozen=True, slots=True)
-class Injection:
+class Injection(Frozen):
     """A handle on the faults that one call of `lab.fault` injected. Leaving its `with` block restores them.
 
     The block raises AssertionError if a fault lost its effect or was ended early, unless the same `Lab`

@@ -1,7 +1,5 @@
 """Generate unique values for a test to write, so that no earlier run's data can be mistaken for them."""
 
-from __future__ import annotations
-
 import itertools
 import secrets
 from collections.abc import Iterator

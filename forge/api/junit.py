@@ -1,15 +1,13 @@
 """Write test results as JUnit XML, which CI systems display. No I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
 from xml.etree import ElementTree as ET
 
+from forge.frozen import Frozen
 
-@dataclass(frozen=True, slots=True)
-class JUnitCase:
+
+class JUnitCase(Frozen):
     """One result for `junit_xml`. It has passed unless *failure*, *error* or *skipped* gives a reason."""
 
     name: str
@@ -20,8 +18,7 @@ class JUnitCase:
     seconds: float | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class JUnitSuite:
+class JUnitSuite(Frozen):
     """A group of results for `junit_xml`."""
 
     name: str

@@ -1,7 +1,5 @@
 """`Lab` and `open_lab`: the entry point with which Python programs and tests drive a lab."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

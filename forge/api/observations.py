@@ -1,10 +1,10 @@
 """The records of a running test: requests, events and fault spans. Times are Unix seconds."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal
+
+from forge.frozen import Frozen
 
 FAULT: Final = "fault"
 RESTORE: Final = "restore"
@@ -68,8 +68,7 @@ class Request:
         return self.at + self.took_s
 
 
-@dataclass(frozen=True, slots=True)
-class TimelineEvent:
+class TimelineEvent(Frozen):
     """An event on a test's timeline, at the Unix time *at*. *took_s* is how long it took.
 
     lane: `fault`, `restore`, `note`, `wait`, `failed-wait` or `crash`. A crash is seen at *at*, and happened
@@ -82,8 +81,7 @@ class TimelineEvent:
     took_s: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
-class FaultSpan:
+class FaultSpan(Frozen):
     """The times at which one fault began, took effect and ended, and whether it worked.
 
     Times are Unix seconds, and infinite until they are reached.

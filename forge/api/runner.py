@@ -3,8 +3,6 @@
 Unlike the command line, this prints nothing, installs no signal handlers, and raises failures as exceptions.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Iterator
@@ -23,7 +21,7 @@ from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.values import Owner, Plan
 
 type UseCase[T] = Callable[[RunListener, Cancel, RunOptions], T]
-OnEvent = Callable[[ActionEvent], None]
+type OnEvent = Callable[[ActionEvent], None]
 
 log = logging.getLogger("forge")
 log.addHandler(logging.NullHandler())

@@ -1,13 +1,11 @@
 """Generate the reproducible sequence of random faults that `lab.fault.random` injects. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from random import Random
 from typing import Any, Final
 
 from forge.app.faults.kinds import KINDS as REGISTRY
+from forge.frozen import Frozen
 from forge.plan.faults.records import FaultMode
 
 KINDS: Final = tuple(mode.value for mode in REGISTRY)
@@ -16,8 +14,7 @@ Target = str | Callable[[], object]
 """The target of a random fault: a name, or a function that returns one when the fault is due."""
 
 
-@dataclass(frozen=True, slots=True)
-class Round:
+class Round(Frozen):
     """One fault of a schedule, with the seconds for which it is held and for which the lab then rests.
 
     `settings` holds the keyword arguments for `Faults.inject`, such as the length of a delay.

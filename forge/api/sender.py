@@ -4,8 +4,6 @@ One thread keeps the schedule, and starts a thread for each call. Calls are numb
 open until it returns or its timeout passes; it cannot be stopped, so one that has timed out may still run.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import threading

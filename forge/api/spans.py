@@ -1,7 +1,5 @@
 """Work out when each fault was in effect, whoever injected or ended it. No I/O."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

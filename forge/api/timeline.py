@@ -1,7 +1,5 @@
 """Collect the faults, crashes, traffic and measured times of a test."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

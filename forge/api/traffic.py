@@ -1,7 +1,5 @@
 """Call a function at a fixed rate while faults are injected, and assert on the results."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterable, Awaitable, Callable, Hashable, Iterable, Sequence
 from dataclasses import replace

@@ -3,14 +3,13 @@
 Python's only sign of it is a RuntimeWarning, at the moment when the function drops the coroutine.
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
 from pathlib import PurePath
+
+from forge.frozen import Frozen
 
 _dropped: ContextVar[list[str] | None] = ContextVar("dropped", default=None)
 
@@ -34,8 +33,7 @@ def dropped_coroutines() -> Iterator[list[str]]:
         _dropped.reset(token)
 
 
-@dataclass(frozen=True, slots=True)
-class _Observer:
+class _Observer(Frozen):
     """A `warnings.showwarning` that records never-awaited coroutines, and still shows each warning."""
 
     show: Callable[..., None]

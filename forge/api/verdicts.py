@@ -4,8 +4,6 @@ Each check returns what is wrong with the recorded requests, or an empty string.
 evidence.py, so none passes on requests that prove nothing.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter
@@ -38,8 +36,8 @@ A request that has waited less may merely be in flight.
 """
 _EXPECT_RESTORE = "if the system is meant to recover only then, pass recovers_on_restore=True"
 
-Mask = Callable[[str], str]
-_Window = tuple[float, float]
+type Mask = Callable[[str], str]
+type _Window = tuple[float, float]
 
 
 def failures(

@@ -1,7 +1,5 @@
 """Poll a condition until a deadline, even if the condition hangs."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -3,8 +3,6 @@
 Each is imported on first use, because most commands and labs need only some of their client libraries.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager

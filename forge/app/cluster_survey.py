@@ -1,9 +1,6 @@
 """Judge the readiness of a cluster's objects once, for `status` and `stack status`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from forge.app.readiness.builds import NodeBuilds
@@ -14,6 +11,7 @@ from forge.app.readiness.wait_steps import last_waits
 from forge.app.readiness.workloads import WorkloadTarget
 from forge.app.restarts.made_workloads import MadeWorkloads
 from forge.app.workloads import programs_of
+from forge.frozen import Frozen
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
@@ -29,8 +27,7 @@ _DEFINITIONS = ("Namespace", "CustomResourceDefinition")
 """Kubernetes kinds that can make a step unhealthy, but whose presence does not show that it is healthy."""
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterSurvey:
+class ClusterSurvey(Frozen):
     """Checks the readiness of the Kubernetes objects that a lab's steps have applied to one cluster.
 
     `desired` is empty if forge.yaml cannot be loaded.

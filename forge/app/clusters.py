@@ -1,13 +1,10 @@
 """The `cluster` commands: list, kubeconfig, load-image and kubectl."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from forge import atomic
@@ -15,6 +12,7 @@ from forge.app.lab import LocatedLab, require_running
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import ForgeError, NotOurs, ToolMissing, UsageError
+from forge.frozen import Frozen
 from forge.host.kube import kubeconfig as private_kubeconfig
 from forge.host.kube import user_kubeconfig as files
 from forge.plan.clusters.kubeconfigs import (
@@ -33,8 +31,7 @@ from forge.plan.values import Key, Observed, Owner, Recorded
 from forge.state.model import State
 
 
-@dataclass(frozen=True, slots=True)
-class RecordedClusters:
+class RecordedClusters(Frozen):
     """The clusters in a lab's state, with the adapters that reach them."""
 
     state: State

@@ -3,8 +3,6 @@
 `forge.plan.compose.compose_project` refuses the command if they differ.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 

@@ -6,8 +6,6 @@ some existing volumes lack that label, so the names are also recorded with the l
 `forge.plan.compose.compose_volumes` decides when a changed name is refused.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Find a running lab for a read-only command that was started outside any lab's directory."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection
 from pathlib import Path

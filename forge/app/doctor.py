@@ -1,10 +1,8 @@
 """`doctor`: check that this machine can run the lab, and suggest fixes."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from forge.app import lab as labs
@@ -15,6 +13,7 @@ from forge.app.reconcile.held_ports import held_ports
 from forge.app.run_options import RunOptions
 from forge.app.runtime_choice import choose_runtime
 from forge.errors import ForgeError, ToolMissing
+from forge.frozen import Frozen
 from forge.host.clusters.kind.preflight import missing_node_images
 from forge.host.embedded.link_tables import why_services_cannot_link
 from forge.host.system import machine
@@ -38,8 +37,7 @@ from forge.state.lock import host_directory
 from forge.state.model import State
 
 
-@dataclass(frozen=True, slots=True)
-class DoctorReport:
+class DoctorReport(Frozen):
     """The result of `doctor`: the findings about this machine, and the error if forge.yaml is unusable."""
 
     runtime: str

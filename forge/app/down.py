@@ -4,12 +4,10 @@ Resources are found by their labels; the state supplies the owner and runtime. R
 failure and reports what is left.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -46,6 +44,7 @@ from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.secrets import captured_secrets
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError, UsageError
+from forge.frozen import Frozen
 from forge.host.files import LabFiles
 from forge.plan.data_safety.deletion_policy import CLUSTER_DELETE, DOWN, DeletionPolicy
 from forge.plan.diff import removal
@@ -71,8 +70,7 @@ A database in the kept volume may still need its generated password.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class _Removal:
+class _Removal(Frozen):
     """The settings and callbacks with which one command removes resources."""
 
     listener: RunListener

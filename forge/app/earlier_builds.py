@@ -4,10 +4,7 @@
 made, keeps its build, so a test would judge the old code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import partial
 
 from forge.app.lab import LocatedLab
@@ -15,11 +12,11 @@ from forge.app.readiness.builds import NodeBuilds
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS
 from forge.app.workloads import unless_refused
+from forge.frozen import Frozen
 from forge.stack.pods.pod_containers import workload_of
 
 
-@dataclass(frozen=True, slots=True)
-class OutdatedPod:
+class OutdatedPod(Frozen):
     cluster: str
     namespace: str
     name: str

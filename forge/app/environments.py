@@ -1,7 +1,5 @@
 """`ls` and `gc`: list the labs on this host and remove orphaned ones."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -16,7 +14,7 @@ from forge.state import location, registry
 from forge.state.registry import RegistryEntry
 from forge.state.store import StateStore
 
-Note = Callable[[str], None]
+type Note = Callable[[str], None]
 
 
 def environments(note: Note) -> tuple[EnvironmentSummary, ...]:

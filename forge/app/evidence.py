@@ -1,11 +1,9 @@
 """`evidence mark` and `evidence diff`: detect service restarts between two points in time."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 
 from forge import atomic
@@ -13,6 +11,7 @@ from forge.app import lab as labs
 from forge.app.lab import LocatedLab, now
 from forge.app.live_services import observe_services
 from forge.errors import OperationFailed, UsageError
+from forge.frozen import Frozen
 from forge.plan.values import Observed
 
 _START_TOLERANCE_S = 1e-5
@@ -23,8 +22,7 @@ Marks saved by 0.1.0 hold start times with nanosecond precision; Python has micr
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceSnapshot:
+class ServiceSnapshot(Frozen):
     """The fields of a service that a restart changes. `started_at` is in Unix seconds."""
 
     id: str
@@ -34,16 +32,14 @@ class ServiceSnapshot:
     phase: str
 
 
-@dataclass(frozen=True, slots=True)
-class EvidenceMark:
+class EvidenceMark(Frozen):
     """A saved snapshot of all services, by name, taken at `at` (Unix seconds)."""
 
     at: float
     services: Mapping[str, ServiceSnapshot]
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceChange:
+class ServiceChange(Frozen):
     """One changed field of a service. An added or removed service has the field `present`."""
 
     service: str

@@ -1,7 +1,5 @@
 """`graph`: the dependencies between the resources in forge.yaml."""
 
-from __future__ import annotations
-
 from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import DesiredState, Note, load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions

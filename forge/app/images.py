@@ -3,8 +3,6 @@
 A lab that is down gets no state from them. Its next `up` finds the result in the engine's build cache.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from graphlib import TopologicalSorter
@@ -26,7 +24,7 @@ from forge.plan.selection import WHOLE_REACH, select
 from forge.plan.values import Desired, Key, Owner
 from forge.spec.images import declared_name, qualify
 
-Note = Callable[[str], None]
+type Note = Callable[[str], None]
 
 
 def pull(lab: LocatedLab, names: Sequence[str], note: Note, cancel: Cancel) -> list[str]:

@@ -5,8 +5,6 @@ missed. Other files, such as a log beside forge.yaml, never trigger a run. Polli
 deliver no file events.
 """
 
-from __future__ import annotations
-
 import stat
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Find the mounted files that have changed since a job ran, such as a new migration."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from forge.host.data_folders import holds_data

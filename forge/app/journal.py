@@ -4,8 +4,6 @@ If Forge is killed in between, the next run finds a `creating` or `removing` rec
 live resource.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace

@@ -4,15 +4,13 @@ A database keeps the password with which it set up its volume. So `up` records w
 volume's services got, outside the lab's folder; see forge/state/kept_data.py.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.errors import UsageError
+from forge.frozen import Frozen
 from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.reports.run import RunOutcome
@@ -31,8 +29,7 @@ from forge.threads import IMPORT_LOCK
 TAKE_OVER = "--take-over"
 
 
-@dataclass(frozen=True, slots=True)
-class _Reused:
+class _Reused(Frozen):
     """An existing volume that a plan mounts, with the record of the folder that had it last.
 
     Attributes:

@@ -3,20 +3,19 @@
 A valid forge.yaml is not required: `down`, `logs` and `stop` work from the state alone.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from forge.app.own_file import require_own_file
 from forge.app.timer_process import timer_started
 from forge.errors import ForgeError, ToolMissing, UsageError
+from forge.frozen import Frozen
 from forge.host.files import LabFiles
 from forge.plan.attachment import Attachment
 from forge.plan.interfaces.host import Host
@@ -47,8 +46,7 @@ Only `up` saves those flags, so Forge commands inside the test could not find th
 """
 
 
-@dataclass(frozen=True, slots=True)
-class LabOptions:
+class LabOptions(Frozen):
     """The global command-line flags, which select a lab and configure it.
 
     `config`, `state_dir`, `runtime` and `name` are None if their flag was not given.
@@ -67,8 +65,7 @@ class LabOptions:
     compose: ComposeRequest = NO_FLAGS
 
 
-@dataclass(frozen=True, slots=True)
-class LocatedLab:
+class LocatedLab(Frozen):
     """A handle to a lab on disk, through which commands load forge.yaml, read the state and take the lock.
 
     It holds the absolute paths of forge.yaml, which need not exist, and of the state directory.

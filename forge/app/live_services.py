@@ -3,17 +3,16 @@
 Observing the services needs neither forge.yaml nor the planner.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from forge.app import lab as labs
 from forge.app.lab import LocatedLab
 from forge.errors import ForgeError, UsageError
+from forge.frozen import Frozen
 from forge.plan.interfaces.host import Host
 from forge.plan.values import Observed
 from forge.spec.compose.project import lab_name
@@ -23,8 +22,7 @@ if TYPE_CHECKING:  # `logs` must start without loading the model
     from forge.spec.load import Loaded
 
 
-@dataclass(frozen=True, slots=True)
-class LiveServices:
+class LiveServices(Frozen):
     """The observed services of a lab by name, with the state and the host that they were read from."""
 
     state: State

@@ -1,7 +1,5 @@
 """List the LoadBalancer Services of a lab's running clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from itertools import chain

@@ -1,7 +1,5 @@
 """Mask the secrets in a lab's text. Earlier values are remembered, because old logs still hold them."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable, Iterable, Iterator

@@ -3,8 +3,6 @@
 Each function may be interrupted, and does nothing the second time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """List a lab's names for shell completion, without contacting an engine or a cluster."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from forge.app.lab import LocatedLab

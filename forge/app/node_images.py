@@ -1,19 +1,16 @@
 """`cache nodes`: save kind node images with the lab's images preloaded, to speed up the next `up`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
+from forge.frozen import Frozen
 from forge.plan.images.node_images import why_not_cached
 from forge.plan.interfaces.progress import Cancel
 
 
-@dataclass(frozen=True, slots=True)
-class CachedCluster:
+class CachedCluster(Frozen):
     """The result of caching one cluster's node image.
 
     Attributes:

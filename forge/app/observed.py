@@ -4,14 +4,13 @@ We find in-cluster resources through the records in Forge's state file. One is u
 id matches the record and none of its objects has drifted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from forge import catalog
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.plan.faults import links
 from forge.plan.faults.records import Fault, TargetType
 from forge.plan.fingerprint import has_other_key, keyed
@@ -28,8 +27,7 @@ from forge.state.model import State
 from forge.threads import IMPORT_LOCK, in_background
 
 
-@dataclass(frozen=True, slots=True)
-class ObservedState:
+class ObservedState(Frozen):
     """The adapters and records with which `observe_lab` observes one lab's live resources.
 
     Attributes:

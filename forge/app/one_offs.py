@@ -3,8 +3,6 @@
 The service itself runs without the lab's lock.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,9 +1,6 @@
 """`output`: the captures, addresses and kubeconfig paths of a lab, for people and for scripts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
 from difflib import get_close_matches
 
 from forge.app.lab import LocatedLab, now
@@ -14,6 +11,7 @@ from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.app.secrets import all_secrets
 from forge.errors import UsageError
+from forge.frozen import Frozen
 from forge.plan.captures import records_with_moves
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.values import Key, Observed, Phase
@@ -21,8 +19,7 @@ from forge.spec.redaction.plain import may_name_secret
 from forge.state.model import State
 
 
-@dataclass(frozen=True, slots=True)
-class Output:
+class Output(Frozen):
     """A value of a lab. Its name is a dotted path, such as `captures.east.ip`."""
 
     name: str

@@ -9,8 +9,6 @@ the test's result. Published ports are not checked, because the user has then sa
 the service.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import time

@@ -3,8 +3,6 @@
 All files of a folder share one state directory, so the folder alone does not say which lab the user means.
 """
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

@@ -1,16 +1,14 @@
 """`plan --diff`: preview each step's objects with a server-side dry run."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
 from threading import Event
 
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.secrets import local_secrets
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object, ObjectRef
@@ -55,8 +53,7 @@ def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
     return found
 
 
-@dataclass(frozen=True, slots=True)
-class _Write:
+class _Write(Frozen):
     """A manifest that a step would apply, with the live object that it would change.
 
     `key` is the step, and `release` is its Helm release if it has one. `live` is empty for a new object.

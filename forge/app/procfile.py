@@ -1,7 +1,5 @@
 """Generate a forge.yaml from a Procfile and its `.env`, for `config init`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from forge.app.lab import LocatedLab

@@ -5,8 +5,6 @@ command starts it first, and this module must not import them. `LocatedLab.load`
 usual, and reuses the result only if the files and variables are still the same.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

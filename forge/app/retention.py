@@ -1,16 +1,15 @@
 """Find out which named volumes a `down` deletes, and remember those that it keeps."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from forge.app.compose_volumes import names_after_down_v
 from forge.app.lab import LocatedLab
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.plan.runtimes import traits_of
 from forge.plan.services.volumes import (
     DEFAULT,
@@ -28,8 +27,7 @@ from forge.state.location import is_gone
 from forge.state.model import State
 
 
-@dataclass(frozen=True, slots=True)
-class Retention:
+class Retention(Frozen):
     """Says which named volumes a `down` deletes. By default, those with `keep: false`, and those of tests.
 
     Attributes:

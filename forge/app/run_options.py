@@ -3,11 +3,8 @@
 They can be imported without the code that plans and applies.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, AdaptersFactory
@@ -15,6 +12,7 @@ from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import (
     RuntimeFactories,
 )
+from forge.frozen import Frozen
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.reports.run import ActionEvent
@@ -29,8 +27,7 @@ They mostly wait for the container engine, so eight keep two cores busy.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class RunListener:
+class RunListener(Frozen):
     """The callbacks through which a command such as `up` reports its progress.
 
     Attributes:
@@ -47,8 +44,7 @@ class RunListener:
     applied: Callable[[Mapping[str, str]], None] = lambda _: None
 
 
-@dataclass(frozen=True, slots=True)
-class RunOptions:
+class RunOptions(Frozen):
     """The settings of one `up`, or of a command that is built on it.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Choose a lab's runtime: Docker, Podman or embedded. `auto` checks for a usable container engine."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Spell out the `up` that repeats the user's command, for an error that tells them to add a flag to it."""
 
-from __future__ import annotations
-
 import shlex
 
 from forge.app.lab import LocatedLab

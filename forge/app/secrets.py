@@ -1,7 +1,5 @@
 """Collect a lab's secret values from its files, state and clusters, so that output can be masked."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Mapping
 from contextlib import closing

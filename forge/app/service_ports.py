@@ -1,7 +1,5 @@
 """Find where this machine reaches a service, for `service port`, `Lab.address` and the sweep."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 

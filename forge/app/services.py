@@ -1,10 +1,8 @@
 """The `service` commands: list, start, stop, restart and exec. Only starting needs forge.yaml."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge.app import lab as labs
 from forge.app.journal import Journal
@@ -21,6 +19,7 @@ from forge.app.run_options import RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
 from forge.app.up import plan, require_applicable, up
 from forge.errors import ForgeError, LockHeld, UsageError
+from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.faults.records import services_with_full_disks
@@ -35,8 +34,7 @@ from forge.plan.values import Key, Observed, Phase, Plan, Recorded, RecordPhase
 from forge.spec.lifetime import Lifetime
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceSummary:
+class ServiceSummary(Frozen):
     """The recorded and live state of one service."""
 
     name: str

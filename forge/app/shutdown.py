@@ -7,8 +7,6 @@ many programs take a second signal as an order to drop their work. The host know
 grace period.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress

@@ -1,10 +1,8 @@
 """The `stack` commands. `stack plan` and `stack apply` are a partial `plan` and `up`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge.app import up as use_case
 from forge.app.cluster_survey import ClusterSurvey
@@ -15,6 +13,7 @@ from forge.app.reconcile.desired import Note, load_desired_state
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
+from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
@@ -35,8 +34,7 @@ from forge.threads import parallel_map
 _MAX_WORKERS = 8
 
 
-@dataclass(frozen=True, slots=True)
-class StackSummary:
+class StackSummary(Frozen):
     """A stack in forge.yaml and the clusters that use it."""
 
     name: str

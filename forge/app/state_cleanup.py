@@ -1,7 +1,5 @@
 """Delete Forge's own files from the state directory at the end of `down`. The user's files there stay."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Collection
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`status`: the desired, recorded and live state of each resource, with any drift."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

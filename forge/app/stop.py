@@ -1,7 +1,5 @@
 """`stop` and `start`: halt a whole lab but keep its data, and bring it back without deleting any."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 
 from forge import catalog

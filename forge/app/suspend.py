@@ -1,9 +1,6 @@
 """`suspend` and `resume`: freeze a lab's processes in memory, and let them continue later."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from forge.app.faults import timer
 from forge.app.journal import Journal
@@ -11,12 +8,12 @@ from forge.app.lab import LocatedLab, now, require_running
 from forge.app.reconcile import suspension
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Key
 
 
-@dataclass(frozen=True, slots=True)
-class Resumed:
+class Resumed(Frozen):
     """The result of resuming a suspended lab.
 
     Attributes:

@@ -4,8 +4,6 @@ An example that reaches outside its own directory, to build the project's image,
 project in `source/`. The result does not depend on the installation.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

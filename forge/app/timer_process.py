@@ -1,7 +1,5 @@
 """Start the background process that ends timed faults. Its program is `forge.app.faults.timer`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`plan` and `up`: compare the desired and observed state, then apply the changes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -3,11 +3,9 @@
 A database's lock file does not hold across containers, so a second server would corrupt the first one's data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +13,7 @@ from forge.app.lab import LabOptions, LocatedLab
 from forge.app.live_services import observe_services
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.errors import ForgeError, UsageError
+from forge.frozen import Frozen
 from forge.host.data_folders import holds_data
 from forge.notes import WarningNote
 from forge.plan.data_safety.folders import FolderWriter, is_in_state, overlap, writable_sources
@@ -30,8 +29,7 @@ _IF_SAFE = (
 _STARTS_A_PROCESS = (Verb.CREATE, Verb.START, Verb.UPDATE, Verb.REPLACE)
 
 
-@dataclass(frozen=True, slots=True)
-class _Sharing:
+class _Sharing(Frozen):
     """A host path that one of this lab's services would write, and another running program that writes it.
 
     *source* is the path as forge.yaml gives it.

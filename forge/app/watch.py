@@ -1,7 +1,5 @@
 """`up --watch`: run `up` whenever a file is saved. A save also cancels the waits of the current run."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

@@ -1,7 +1,5 @@
 """Fetch the live workloads that a step applied or installed with helm."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Any other command is refused. For a Compose project, the error suggests the matc
 if there is one.
 """
 
-from __future__ import annotations
-
 from forge.app.lab import LocatedLab
 
 _WITHOUT_LOOKUP = (

@@ -4,8 +4,6 @@ typer inspects every flag of every command that it is given. A command line runs
 that one is imported and handed to typer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import cache
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Shell completion scripts, and the completion of names."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated, Literal
 

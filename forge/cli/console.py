@@ -1,7 +1,5 @@
 """Command output: results go to stdout, and progress and errors to stderr."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

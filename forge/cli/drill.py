@@ -1,7 +1,5 @@
 """Run `fault drill`, print its table and findings, and ask before it restarts anything."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Collection, Sequence
 from concurrent.futures import wait

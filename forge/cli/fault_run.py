@@ -1,7 +1,5 @@
 """What `fault sweep` and `fault drill` share: their flags, the start of the lab, signals and the report."""
 
-from __future__ import annotations
-
 import json
 import logging
 import shlex
@@ -10,7 +8,6 @@ import tempfile
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -30,6 +27,7 @@ from forge.fault_run.reset import ResetMethod
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.stale_lab import restarts_for_edits
 from forge.fault_run.waits import Timing, failure_text, require_an_answer
+from forge.frozen import Frozen
 from forge.host.ignored_folders import make_ignored_folder
 from forge.notes import WarningNote, note_of
 from forge.plan.restarts.command_files import scripts_of
@@ -40,8 +38,7 @@ from forge.sweep.targets import foresee_experiments
 from forge.testing.sharing import SharedLab
 
 
-@dataclass(frozen=True, slots=True)
-class RunFlags:
+class RunFlags(Frozen):
     """The flags of `fault sweep` or `fault drill`. Either `url` or `command` is set.
 
     Attributes:
@@ -65,8 +62,7 @@ class RunFlags:
     skipped_pairs: Sequence[str] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Report:
+class Report(Frozen):
     """The result of a sweep or a drill, in each of its formats.
 
     Attributes:

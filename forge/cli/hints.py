@@ -1,7 +1,5 @@
 """Add flags such as `--config` to the commands in printed hints, so that they reach the same lab."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

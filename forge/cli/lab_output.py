@@ -1,7 +1,5 @@
 """Print what a lab's programs do while `up` runs: their crashes, and under --watch their logs."""
 
-from __future__ import annotations
-
 import threading
 from collections import defaultdict
 from collections.abc import Callable

@@ -3,14 +3,12 @@
 The lab is started, shared and removed by the same rules as in the pytest plugin.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import tempfile
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -33,6 +31,7 @@ from forge.cli.runner import run_plan
 from forge.cli.session import exit_code
 from forge.cli.signals import SignalCancel, cancel_on_signal
 from forge.errors import ForgeError, Unhealthy
+from forge.frozen import Frozen
 from forge.host import foreground
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import TEST, UP
@@ -51,8 +50,7 @@ _CANNOT_RUN = 126
 _NOT_FOUND = 127
 
 
-@dataclass(frozen=True, slots=True)
-class LabTest:
+class LabTest(Frozen):
     """One run of `praxis-forge test`: bring the lab up, run the user's command and clean up.
 
     Attributes:

@@ -1,7 +1,5 @@
 """The root of the `praxis-forge` command tree. forge/cli/command_table.py lists its commands."""
 
-from __future__ import annotations
-
 import errno
 import functools
 from collections.abc import Callable, Sequence

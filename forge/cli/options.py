@@ -1,13 +1,11 @@
 """Flags shared by several commands."""
 
-from __future__ import annotations
-
 import inspect
 import math
 import re
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, get_type_hints
 
@@ -15,6 +13,7 @@ import typer
 from typer import Option
 
 from forge.durations import duration_in, seconds
+from forge.frozen import Frozen
 
 Command = Callable[..., None]
 _HAS_NO_EFFECT = "Changes nothing; accepted for the scripts of praxis-proxy."
@@ -73,8 +72,7 @@ def _check_inputs(settings: list[str] | None) -> list[str] | None:
     return settings
 
 
-@dataclass(frozen=True, slots=True)
-class GlobalFlags:
+class GlobalFlags(Frozen):
     """Flags that are accepted both before and after the command name."""
 
     config: Annotated[

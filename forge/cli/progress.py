@@ -1,7 +1,5 @@
 """Show run progress: a live table on a terminal, otherwise a line for each result and each long wait."""
 
-from __future__ import annotations
-
 import threading
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Run a command that changes a lab: handle signals, show progress and print the summary."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
@@ -22,7 +20,7 @@ from forge.render.object_diff import diff_json, diff_lines
 from forge.render.plan import changed_lines, loss_lines, plan_json, plan_lines
 from forge.render.run import address_lines, not_ready_line, outcome_json, summary_lines
 
-RunCall = Callable[[RunListener, SignalCancel], tuple[Plan, RunOutcome] | None]
+type RunCall = Callable[[RunListener, SignalCancel], tuple[Plan, RunOutcome] | None]
 
 
 def run_plan(

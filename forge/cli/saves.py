@@ -1,7 +1,5 @@
 """Report in one line what `up --watch` did after the user saved a file."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The setup that commands share: locate the lab, print errors and turn them into exit codes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path

@@ -4,8 +4,6 @@ The first signal cancels the run and saves the state. The second kills child pro
 leaving the next run to repair the lab.
 """
 
-from __future__ import annotations
-
 import _thread
 import os
 import signal

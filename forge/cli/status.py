@@ -1,7 +1,5 @@
 """Print the result of `status`."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -4,8 +4,6 @@ Failing to write progress never stops a run. A truncated result is an error, bec
 for the whole, unless the reader closed the pipe itself.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import sys

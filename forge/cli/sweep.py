@@ -1,7 +1,5 @@
 """Run `fault sweep`, and print its table and summary."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from forge.cli.console import Console

@@ -3,8 +3,6 @@
 They report errors and go on, until a signal arrives or the reader of `status` closes its pipe.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import sys

@@ -4,13 +4,11 @@ Concurrent requests find leaks in connection pools, so they are the default. But
 with few workers. The first requests therefore go one at a time, to learn how long the page takes alone.
 """
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import httpx
 
@@ -23,6 +21,7 @@ from forge.fault_run.callers import CallGraph, call_graph
 from forge.fault_run.probes import Probe, RequestFailed
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.waits import Judge, hold
+from forge.frozen import Frozen
 from forge.plan.faults.calls import CallActivity, CallSnapshot
 from forge.threads import parallel_map
 
@@ -37,8 +36,7 @@ _LAST_REQUESTS = 15
 _POLL_S = 0.05
 
 
-@dataclass(frozen=True, slots=True)
-class Baseline:
+class Baseline(Frozen):
     """What a drill has learned of a system that works.
 
     Attributes:

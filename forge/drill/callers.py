@@ -1,23 +1,20 @@
 """Read from samples of the connections whether an outage cut a caller off, and whether it is back. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 
 from forge.drill import steady
 from forge.drill.steady import Flow, Sample
 from forge.drill.targets import Pairs, Target
 from forge.drill.verdict import Caller
 from forge.fault_run.callers import CallGraph
+from forge.frozen import Frozen
 from forge.plan.faults.calls import HOST, Call, CallActivity
 
 _LASTING_S = 5.0
 _STOPPED = "it called throughout the baseline, and has not called since"
 
 
-@dataclass(frozen=True, slots=True)
-class Looks:
+class Looks(Frozen):
     """The samples around one outage.
 
     Attributes:

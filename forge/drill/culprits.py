@@ -1,10 +1,8 @@
 """Search for the service that keeps a system broken after an outage, and repair it if that is allowed."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge.api.sender import Sender
 from forge.drill.findings import findings_of
@@ -16,13 +14,13 @@ from forge.fault_run.error_lines import ServiceLog, erring_services, error_lines
 from forge.fault_run.repair import Diagnosis, Repairer
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.waits import Judge, failure_text
+from forge.frozen import Frozen
 from forge.plan.faults.calls import HOST
 
 _HOST_CLIENT = "A program on this machine keeps a connection to the target, and Forge cannot restart it."
 
 
-@dataclass(frozen=True, slots=True)
-class Case:
+class Case(Frozen):
     """A system that has stayed broken after an outage.
 
     Attributes:
@@ -38,8 +36,7 @@ class Case:
     known_culprit: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class SearchResult:
+class SearchResult(Frozen):
     """What a search has found, and how it has left the system.
 
     Attributes:

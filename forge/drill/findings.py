@@ -1,7 +1,5 @@
 """Turn the diagnosis of a broken system into a drill's findings. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from forge.drill.outcomes import Finding

@@ -1,7 +1,5 @@
 """Tell a job that has just finished from a worker that quits without its connection. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from forge.fault_run.callers import CallGraph

@@ -1,7 +1,5 @@
 """Read the counters of a call watch once a second, in the background."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator

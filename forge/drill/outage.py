@@ -1,10 +1,8 @@
 """Make one outage of a target, and collect the observations that verdict.py judges."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 from forge.api.faults import Injection
@@ -19,6 +17,7 @@ from forge.errors import UsageError
 from forge.fault_run import health
 from forge.fault_run.error_lines import ServiceLog, last_error
 from forge.fault_run.waits import SLOW_RECOVERY_S, Aftermath, hold
+from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.faults.calls import HOST
 
@@ -27,8 +26,7 @@ _LONGEST_OUTAGE_S = 60.0
 """How long an outage waits for a whole run of a slow `--command`. A longer one could cause failovers."""
 
 
-@dataclass(frozen=True, slots=True)
-class Observation:
+class Observation(Frozen):
     """What one outage has shown, and how it has left the system.
 
     Attributes:

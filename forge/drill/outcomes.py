@@ -1,7 +1,5 @@
 """The results of a drill. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -9,6 +7,7 @@ from enum import StrEnum
 from forge.drill.targets import Target, can_spare, shown_name, untested_pairs
 from forge.fault_run.callers import CallGraph
 from forge.fault_run.outcome import Outcome
+from forge.frozen import Frozen
 
 
 class PairOutcome(StrEnum):
@@ -30,8 +29,7 @@ class Outage(StrEnum):
     STOP = "was stopped and started again"
 
 
-@dataclass(frozen=True, slots=True)
-class PairResult:
+class PairResult(Frozen):
     """The result of one calling service, with all its replicas, and one of its dependencies.
 
     Attributes:
@@ -67,8 +65,7 @@ class PairResult:
         return self.outcome in (PairOutcome.DID_NOT_RECONNECT, PairOutcome.WENT_QUIET)
 
 
-@dataclass(frozen=True, slots=True)
-class Finding:
+class Finding(Frozen):
     """Something that did not recover from an outage. Secrets in its texts are masked.
 
     Attributes:
@@ -87,8 +84,7 @@ class Finding:
     after: Outage = Outage.REFUSAL
 
 
-@dataclass(frozen=True, slots=True)
-class Breakage:
+class Breakage(Frozen):
     """How a drill has left a system. The default is a system that works.
 
     Attributes:
@@ -102,8 +98,7 @@ class Breakage:
     lacks_permission: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class TargetResult:
+class TargetResult(Frozen):
     """What came of the outages of one target.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Format a drill as a table, JSON, JUnit XML and the opening of its HTML report. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from html import escape
 from typing import Any

@@ -1,7 +1,5 @@
 """Take each target of a drill through its outages."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace

@@ -4,14 +4,13 @@ A new connection is not enough for such a client, because a worker may reconnect
 looks only at clients that send all the time.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
 from forge.fault_run.callers import CallGraph
+from forge.frozen import Frozen
 from forge.plan.faults.calls import CallSnapshot
 
 _STEADY_SHARE = 0.8
@@ -30,8 +29,7 @@ class Flow:
     port: int
 
 
-@dataclass(frozen=True, slots=True)
-class Sample:
+class Sample(Frozen):
     """The packet counters at one Unix time.
 
     Attributes:

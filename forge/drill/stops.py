@@ -1,7 +1,5 @@
 """Wait for a stopped target to come back, and find the addresses that its stop has changed."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Mapping
 

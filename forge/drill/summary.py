@@ -1,7 +1,5 @@
 """Word the lines below a drill's table: its findings, its doubts, and what it has tested. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 
 from forge.drill.outcomes import DrillResult, Finding, Outage, PairOutcome, PairResult, TargetResult

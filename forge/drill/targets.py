@@ -1,14 +1,12 @@
 """Choose the targets of a drill from the calls that were seen. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from forge.errors import UsageError
 from forge.fault_run import patterns
 from forge.fault_run.callers import MEMBER, CallGraph, Part
+from forge.frozen import Frozen
 from forge.plan.faults.calls import HOST
 from forge.plan.faults.records import FaultMode
 
@@ -16,8 +14,7 @@ _NEVER_CALLED = "never called; use a --url or a --command that needs it"
 _NO_PORT = "it listens on no TCP port, so that dependency may only order the start"
 
 
-@dataclass(frozen=True, slots=True)
-class Target:
+class Target(Frozen):
     """A service or workload that a drill makes refuse its callers.
 
     Attributes:
@@ -34,7 +31,7 @@ class Target:
     spares_host: bool = False
 
 
-Pairs = Collection[tuple[str, str]]
+type Pairs = Collection[tuple[str, str]]
 """Calling services, each with one of its dependencies."""
 
 

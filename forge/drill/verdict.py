@@ -4,15 +4,14 @@ An idle connection pool and a dead subscriber look the same: neither connects ag
 away gets no verdict, and only one that was seen to come back has recovered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge.drill.outcomes import Finding, Outage, PairOutcome, PairResult, TargetResult
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.rejections import RateLimit
 from forge.fault_run.wording import ATTACH_AGAIN
+from forge.frozen import Frozen
 
 _DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
 _ATTACH_AGAIN = (
@@ -21,8 +20,7 @@ _ATTACH_AGAIN = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Caller:
+class Caller(Frozen):
     """What one caller of a dependency did around an outage.
 
     Attributes:
@@ -63,8 +61,7 @@ class Caller:
         return bool(self.silence) or self.stays_away
 
 
-@dataclass(frozen=True, slots=True)
-class Round:
+class Round(Frozen):
     """What was observed of one outage.
 
     Attributes:

@@ -1,7 +1,5 @@
 """`python -m forge.embedded`: run one embedded cluster in the foreground."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

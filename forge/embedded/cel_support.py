@@ -1,7 +1,5 @@
 """Detect the CEL engine, which has no wheels for some Pythons and platforms."""
 
-from __future__ import annotations
-
 from functools import cache
 from importlib.util import find_spec
 

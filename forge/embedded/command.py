@@ -1,7 +1,5 @@
 """Parse and validate the cluster daemon's command line."""
 
-from __future__ import annotations
-
 import argparse
 import ipaddress
 import re
@@ -13,7 +11,7 @@ from typing import NoReturn
 from forge.embedded import daemon
 from forge.embedded.lb import pools
 
-Range = tuple[int, int]
+type Range = tuple[int, int]
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 _MAX_NAME_LENGTH = 63
 _MAX_PREFIX_LENGTH = 29

@@ -7,14 +7,11 @@
 Components, such as the node, are coroutines that run alongside the server until it stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import logging
 import sqlite3
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from forge import atomic
@@ -33,14 +30,14 @@ from forge.embedded.api.server import ApiServer
 from forge.embedded.api.storage.journal import Journal
 from forge.embedded.api.storage.store import ObjectStore
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 
 log = logging.getLogger(__name__)
 POD_CIDR = "127.44.0.0/16"
 SERVICE_CIDR = "127.96.0.0/16"
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterSettings:
+class ClusterSettings(Frozen):
     """Configuration of a cluster daemon.
 
     port: the API server's port; 0 picks a free one.
@@ -65,8 +62,7 @@ class ClusterSettings:
     lab_services: Path | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class RunningCluster:
+class RunningCluster(Frozen):
     """A started cluster, as passed to components. `url` is the server address in the kubeconfig."""
 
     settings: ClusterSettings
@@ -77,7 +73,7 @@ class RunningCluster:
     dispatcher: Dispatcher
 
 
-Component = Callable[[RunningCluster], Awaitable[None]]
+type Component = Callable[[RunningCluster], Awaitable[None]]
 
 
 async def serve(

@@ -1,7 +1,5 @@
 """JSON Lines logging for the cluster daemon."""
 
-from __future__ import annotations
-
 import json
 import logging
 from datetime import UTC, datetime

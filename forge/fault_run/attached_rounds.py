@@ -1,7 +1,5 @@
 """Run a fault sweep on the user's own Compose project or kind cluster, without starting or resetting it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace

@@ -3,18 +3,16 @@
 A *part* is one running service or workload. Its *service* is the name that it shares with its replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from forge.frozen import Frozen
 from forge.plan.faults.calls import HOST, Call, CallSnapshot
 
 MEMBER = "it is a member of a replicated store"
 
 
-@dataclass(frozen=True, slots=True)
-class Part:
+class Part(Frozen):
     """A running service or workload.
 
     Attributes:
@@ -54,8 +52,7 @@ class Part:
         return self.name if self.is_workload else f"service/{self.name}"
 
 
-@dataclass(frozen=True, slots=True)
-class CallGraph:
+class CallGraph(Frozen):
     """The parts of a system, and the calls between them.
 
     Attributes:

@@ -1,24 +1,22 @@
 """Parse the curl-style flags that set the method, headers and body of the sweep's `--url` request."""
 
-from __future__ import annotations
-
 import codecs
 import os
 import re
 import sys
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 
 from forge.errors import UsageError
+from forge.frozen import Frozen
 
 _WORD = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 _HEADER = re.compile(rf"({_WORD})(?::[ \t]*([^\x00-\x08\x0a-\x1f\x7f]*?)[ \t]*|;)")
 _FORM = b"application/x-www-form-urlencoded"
 
 
-@dataclass(frozen=True, slots=True)
-class RequestShape:
+class RequestShape(Frozen):
     """The method, headers, body and TLS verification of the sweep's request.
 
     Attributes:

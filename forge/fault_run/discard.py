@@ -1,7 +1,5 @@
 """Delete the services, volumes and pods that a sweep created, so that the next round gets fresh ones."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from functools import partial

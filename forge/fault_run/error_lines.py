@@ -4,11 +4,10 @@ Most runtimes print an error as one unindented line, and indent its stack and it
 line after the stack, and Go and Node leave a few other lines unindented.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+
+from forge.frozen import Frozen
 
 _LINES_SHOWN = 3
 _LONGEST_LINE = 300
@@ -30,8 +29,7 @@ _HEADING_LINES = 3
 """An error line this close above an exception only announces it, as Flask's "Exception on /" does."""
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceLog:
+class ServiceLog(Frozen):
     """What one service has logged since a fault began, with secrets masked.
 
     Attributes:
@@ -42,8 +40,7 @@ class ServiceLog:
     restored_at: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class _Error:
+class _Error(Frozen):
     """An error in a log. Its `lines` are its message and, for Java, the root cause."""
 
     index: int

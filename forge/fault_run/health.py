@@ -1,10 +1,8 @@
 """Read from a lab's status which of its services and workloads do not work. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.plan.network.listeners import DOES_NOT_LISTEN
 from forge.plan.readiness import states as readiness
 from forge.plan.readiness.crashes import ServiceRun, repeats_after_success
@@ -12,8 +10,7 @@ from forge.plan.reports.status import Health, LabStatus, ResourceStatus, Workloa
 from forge.plan.values import Key, Observed, Phase
 
 
-@dataclass(frozen=True, slots=True)
-class Ailment:
+class Ailment(Frozen):
     """One reason why a lab does not work.
 
     Attributes:
@@ -106,8 +103,7 @@ def restart_counts(status: LabStatus) -> dict[str, int]:
     return counts
 
 
-@dataclass(frozen=True, slots=True)
-class Restart:
+class Restart(Frozen):
     """The last start of a container or process that its restart policy keeps alive.
 
     Attributes:

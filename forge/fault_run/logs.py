@@ -1,7 +1,5 @@
 """Read the logs of a round: to explain a finding, and to keep them for the report."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from contextlib import suppress

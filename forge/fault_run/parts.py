@@ -1,7 +1,5 @@
 """Describe a lab's services and workloads as the parts of a call graph. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

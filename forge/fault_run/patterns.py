@@ -1,7 +1,5 @@
 """Match the `[FAULT:]TARGET` arguments of a sweep or a drill. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from fnmatch import fnmatchcase
 

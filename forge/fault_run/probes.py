@@ -3,8 +3,6 @@
 Such a function is called a probe, and raises an error if the request fails.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

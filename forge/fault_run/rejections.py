@@ -1,7 +1,5 @@
 """Recognise requests that fail because the server rejects the client, and not because of a fault. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from http import HTTPStatus

@@ -4,24 +4,22 @@ A restart runs an entrypoint again, so nothing is restarted without permission. 
 replicated store and services with data in memory are left alone.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from forge.errors import Unhealthy
 from forge.fault_run.callers import CallGraph, suspects
 from forge.fault_run.rejections import RateLimit
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.waits import START_S, Judge, hold
+from forge.frozen import Frozen
 
 _POLL_S = 0.5
 
 
-@dataclass(frozen=True, slots=True)
-class Diagnosis:
+class Diagnosis(Frozen):
     """What is known of the services that a fault has left broken. Each name stands for all its replicas.
 
     Attributes:

@@ -6,12 +6,11 @@ unless `--restart` allows restarts, it does only what the user could type: bring
 and restore each fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from forge.frozen import Frozen
 from forge.plan.data_safety.folders import LAB_FOLDER
 from forge.plan.services.volumes import is_named_volume
 from forge.plan.values import Key, Observed, Plan, Verb
@@ -61,8 +60,7 @@ class LabFacts:
     commands: dict[str, tuple[str, ...]] = field(default_factory=dict, repr=False)
 
 
-@dataclass(frozen=True, slots=True)
-class LabSurvey:
+class LabSurvey(Frozen):
     """The decision on how a sweep treats a lab between rounds.
 
     Attributes:

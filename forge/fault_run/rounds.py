@@ -1,7 +1,5 @@
 """Manage the lab during a sweep: bring it up, reset it between rounds, and collect its report."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Collection, Sequence

@@ -5,8 +5,6 @@ that an earlier sweep crashed would then stay dead, and every row would say "una
 and prints the command that brings the lab up to date.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from itertools import chain
 

@@ -1,9 +1,6 @@
 """Inspect a lab before a sweep changes it. reset.py then decides whether the lab may be reset."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from forge.api import Lab
@@ -13,6 +10,7 @@ from forge.errors import UsageError
 from forge.fault_run.reset import LabFacts, edited_programs, repeated_jobs, written_volumes
 from forge.fault_run.stale_lab import failure_of
 from forge.fault_run.workloads import losses_by_step
+from forge.frozen import Frozen
 from forge.host.data_folders import holds_data
 from forge.host.mount_writes import changed_files
 from forge.host.source_folders import is_in_a_database
@@ -165,8 +163,7 @@ def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab, command: str = "swe
         raise UsageError("FG0874", what, why="\n".join(risks), hint=hint, changed=False)
 
 
-@dataclass(frozen=True, slots=True)
-class NewerFiles:
+class NewerFiles(Frozen):
     """Mounted files that have changed since a service started.
 
     Attributes:

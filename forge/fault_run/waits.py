@@ -4,13 +4,10 @@ Each wait ends by pausing the traffic and letting the open requests finish, so a
 request that was sent.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from dataclasses import dataclass
 
 import httpx
 
@@ -25,6 +22,7 @@ from forge.fault_run.health import Ailment, Restart
 from forge.fault_run.probes import Probe, RequestFailed, hint_for
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.wording import ATTACH_AGAIN
+from forge.frozen import Frozen
 from forge.plan.readiness.lifetimes import IF_A_JOB, command_to_run
 from forge.plan.reports.status import LabStatus
 from forge.plan.values import Key, Phase
@@ -45,8 +43,7 @@ _LAST_REQUEST_S = 0.1
 """The seconds that a wait lasts after a `--rest` period, so that its last request can finish."""
 
 
-@dataclass(frozen=True, slots=True)
-class Timing:
+class Timing(Frozen):
     """The durations and the request rate of a sweep or a drill.
 
     Attributes:
@@ -92,8 +89,7 @@ class Timing:
         return requests[-needed:], len(requests) >= needed
 
 
-@dataclass(frozen=True, slots=True)
-class Aftermath:
+class Aftermath(Frozen):
     """How one fault ended.
 
     Attributes:

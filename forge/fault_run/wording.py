@@ -1,7 +1,5 @@
 """Sentences and text helpers for the reports of a sweep and a drill. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from forge.app.systems.base import System

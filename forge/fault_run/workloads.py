@@ -1,15 +1,13 @@
 """List a lab's workloads, and describe the data that a fault or a restart would delete in each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
-from dataclasses import dataclass
 from datetime import datetime
 
 from forge.api import Item, ItemHealth, Lab
 from forge.errors import Unhealthy
 from forge.fault_run.health import Restart
+from forge.frozen import Frozen
 from forge.host.written_files import is_scratch
 from forge.plan.faults.records import KINDS, POD, FaultTarget, TargetType
 from forge.plan.objects import Object
@@ -23,8 +21,7 @@ _ALWAYS_READ_ONLY = ("configMap", "secret", "projected", "downwardAPI", "image")
 _READ_S = 60.0
 
 
-@dataclass(frozen=True, slots=True)
-class Workload:
+class Workload(Frozen):
     """A Deployment, StatefulSet, ReplicaSet, DaemonSet or single pod that a sweep found running.
 
     Attributes:

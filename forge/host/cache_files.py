@@ -1,7 +1,5 @@
 """Read and update the JSON objects in a lab's cache folder."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Mapping

@@ -9,8 +9,6 @@ A snapshot names a commit and lists only the files that differ from it, so takin
 Where git sees nothing, a folder's files count as untracked.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -19,6 +17,7 @@ from pathlib import Path, PurePosixPath
 
 from pydantic import BaseModel, ValidationError
 
+from forge.frozen import Frozen
 from forge.host import cache_files, git_files
 from forge.host.plain_folders import project_files
 from forge.host.source_folders import changed_at
@@ -52,8 +51,7 @@ class Snapshot(BaseModel):
     named: dict[str, str] = {}
 
 
-@dataclass(frozen=True, slots=True)
-class Edit:
+class Edit(Frozen):
     """A file that was changed, added or deleted. It counts as new unless a snapshot had it."""
 
     path: Path
@@ -61,8 +59,7 @@ class Edit:
     is_new: bool
 
 
-@dataclass(frozen=True, slots=True)
-class CodeFolders:
+class CodeFolders(Frozen):
     """Where a process's code lies.
 
     Attributes:

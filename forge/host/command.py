@@ -3,8 +3,6 @@
 Each command runs in a process group of its own, which a watchdog kills if Forge dies (see watchdog.py).
 """
 
-from __future__ import annotations
-
 import fcntl
 import io
 import math
@@ -18,12 +16,12 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import IO
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.host.watchdog import watched_group
 from forge.plan.interfaces.progress import Cancel
 
@@ -37,8 +35,7 @@ There is a limit because a grandchild may keep writing to the pipes.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class CommandResult:
+class CommandResult(Frozen):
     """A finished command. code: None if it was cancelled. lines: the tail of its output."""
 
     argv: tuple[str, ...]
@@ -54,8 +51,7 @@ class CommandResult:
         return self.lines[-1] if self.lines else ""
 
 
-@dataclass(frozen=True, slots=True)
-class CommandOutput:
+class CommandOutput(Frozen):
     """The full output of a command. code: None if it was cancelled or timed out."""
 
     code: int | None

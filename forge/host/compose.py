@@ -1,7 +1,5 @@
 """Read a Compose project with `docker compose config`, which needs no engine."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -4,8 +4,6 @@ Without this record, `up` would replace the container because its image is outda
 files for data that the service wrote.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Guess whether a mounted folder holds a server's data, as opposed to source code or settings."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

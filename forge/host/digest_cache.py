@@ -4,8 +4,6 @@ A file counts as unchanged while its inode, size and both times are the same. Sm
 that costs little, and the plain digest of a short secret could be guessed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

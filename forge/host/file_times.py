@@ -1,7 +1,5 @@
 """Detect changed files by their timestamps, without reading them: they may hold secrets."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import time

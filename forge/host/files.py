@@ -4,8 +4,6 @@
 stay inside spec.root after symbolic links are resolved.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import stat

@@ -6,27 +6,24 @@ its own, to which Forge passes every signal on. SIGKILL cannot be passed on, so 
 kills it if Forge dies.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 import psutil
 
+from forge.frozen import Frozen
 from forge.host.watchdog import watched_group
 
 _FROM_KEYS = (signal.SIGINT, signal.SIGQUIT)
 _PASSED = (*_FROM_KEYS, signal.SIGTERM, signal.SIGHUP)
 
 
-@dataclass(frozen=True, slots=True)
-class Ending:
+class Ending(Frozen):
     """How a command ended.
 
     Attributes:

@@ -1,15 +1,13 @@
 """Ask git which files it tracks or ignores. Without git, every folder counts as outside a repository."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re
 import shutil
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 
+from forge.frozen import Frozen
 from forge.host import command
 
 _TIMEOUT_S = 30.0
@@ -31,8 +29,7 @@ def repository_of(folder: Path) -> Path | None:
     return Path(top).resolve() if top else None
 
 
-@dataclass(frozen=True, slots=True)
-class Status:
+class Status(Frozen):
     """How a working tree differs from its commit. Paths are relative to its top.
 
     Attributes:

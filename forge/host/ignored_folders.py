@@ -1,7 +1,5 @@
 """Create the folders for reports and logs, which git ignores."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

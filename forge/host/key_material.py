@@ -1,7 +1,5 @@
 """Store a lab's certificate authorities, certificates and generated secrets on disk."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace

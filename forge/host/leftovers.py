@@ -4,8 +4,6 @@ The volumes that images declare are removed too. Named volumes stay, because onl
 which of them were marked `keep`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 

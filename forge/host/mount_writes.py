@@ -1,7 +1,5 @@
 """Tell whether anything has written to a mounted file or folder."""
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from pathlib import Path

@@ -1,7 +1,5 @@
 """List the files of a project's folder without asking git."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

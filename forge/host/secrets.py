@@ -3,8 +3,6 @@
 A value that the user has written into a secret's file is never replaced.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

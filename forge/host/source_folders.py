@@ -4,8 +4,6 @@ Programs write caches, logs and databases beside their sources. If those counted
 service. So they are left out, and so is everything that git ignores below a listed folder.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from contextlib import suppress

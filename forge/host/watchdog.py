@@ -4,8 +4,6 @@ The group's leader is a shell that reads from a pipe. When Forge exits, even thr
 and the shell kills the whole group. This needs neither prctl nor pidfd.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Decide which of the files that a service wrote outside its mounts count as data. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from pathlib import PurePosixPath
 

@@ -3,8 +3,6 @@
 A CA keeps its key when it is renewed. It gets a new key if its common name or organization changes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge import delete

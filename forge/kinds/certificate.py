@@ -1,7 +1,5 @@
 """Leaf certificates, issued by the lab's CAs and renewed in place before they expire."""
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import replace
 from ipaddress import ip_address

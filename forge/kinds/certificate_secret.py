@@ -4,8 +4,6 @@ The fingerprint includes the certificate's hash, so a stale Secret is detected e
 the certificate was interrupted.
 """
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64encode
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,6 @@ The fingerprint excludes the load-balancer pool, the loaded images and the image
 they can change without recreating the cluster.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

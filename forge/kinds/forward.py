@@ -3,8 +3,6 @@
 Each forward starts after the last step that deploys to its cluster.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge import delete

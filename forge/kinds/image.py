@@ -6,8 +6,6 @@ built. Files under `liveUpdate` are added as a layer instead (see forge/plan/res
 The embedded runtime maps images to commands instead (see service.py).
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ An image is skipped if the nodes already have the engine's version of it. Embedd
 instead of images and need no loading.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge.errors import UsageError

@@ -4,8 +4,6 @@ There is one resource for each pair of clusters or services. The shaping is comp
 in the lab's state, so both `apply` and `remove` just make the network match that state.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any, Final
 

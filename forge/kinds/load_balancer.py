@@ -5,8 +5,6 @@ Without `network.loadBalancer`, a KIND cluster relies on its stacks (`url` and `
 while an embedded one still gets its pool.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge import delete

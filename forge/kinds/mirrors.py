@@ -3,8 +3,6 @@
 This is not part of the cluster's configuration, so changing spec.registry never replaces a cluster.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge import delete

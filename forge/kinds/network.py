@@ -4,8 +4,6 @@ Whether the network has IPv6 is left out of the hash that detects changes. Other
 would replace the network, which would delete all the other clusters.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -3,8 +3,6 @@
 They let each cluster's pods reach the pods and Services of the others directly.
 """
 
-from __future__ import annotations
-
 from ipaddress import IPv4Network
 from typing import Final
 

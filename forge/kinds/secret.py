@@ -3,8 +3,6 @@
 A value that the user puts there is kept. To rotate a secret, delete the file and run `up`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge import delete

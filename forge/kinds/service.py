@@ -1,7 +1,5 @@
 """Standalone services: containers on an engine, supervised processes on the embedded runtime."""
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import replace
 from pathlib import PurePosixPath

@@ -4,8 +4,6 @@ Volumes that images declare are managed by the host adapter instead. forge/plan/
 decides which volumes are kept.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge import delete

@@ -4,13 +4,12 @@ The fingerprint alone decides whether a resource has changed. A value that may b
 keyed hash, and a plan says only that it has changed.
 """
 
-from __future__ import annotations
-
 import hmac
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import NamedTuple
+
+from forge.frozen import Frozen
 
 
 class Hidden(NamedTuple):
@@ -19,12 +18,11 @@ class Hidden(NamedTuple):
     digest: str
 
 
-Fields = Mapping[str, object]
+type Fields = Mapping[str, object]
 """Each setting's value or `Hidden` hash, by its path in forge.yaml, such as `nodes.workers`."""
 
 
-@dataclass(frozen=True, slots=True)
-class FieldEdit:
+class FieldEdit(Frozen):
     """One changed setting. `before` or `after` is None if the field is absent on that side."""
 
     path: str

@@ -4,8 +4,6 @@ Faults, sweeps, logs and `ui` then work on an attachment unchanged. These values
 planner never gets them: `load_desired_state` refuses an attachment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Final
 

@@ -5,14 +5,13 @@ or removes a part of it. Compose may replace any container between two commands,
 containers up again and merges what it finds into the record.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from forge.errors import UsageError
+from forge.frozen import Frozen
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Owner
@@ -21,8 +20,7 @@ from forge.spec.compose.project import lab_name
 PROJECT_VARIABLE = "COMPOSE_PROJECT_NAME"
 
 
-@dataclass(frozen=True, slots=True)
-class BindMount:
+class BindMount(Frozen):
     """A file or folder of this machine that a container mounts."""
 
     source: str
@@ -30,8 +28,7 @@ class BindMount:
     is_read_only: bool
 
 
-@dataclass(frozen=True, slots=True)
-class ProjectContainer:
+class ProjectContainer(Frozen):
     """One container of a Compose project, as Forge last saw it. It holds no environment variable.
 
     Attributes:
@@ -83,8 +80,7 @@ class ProjectContainer:
         return next(filter(None, self.own_networks.values()), "")
 
 
-@dataclass(frozen=True, slots=True)
-class Attachment:
+class Attachment(Frozen):
     """The stored description of a user's Compose project or kind cluster that Forge is attached to.
 
     Attributes:

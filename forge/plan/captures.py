@@ -1,7 +1,5 @@
 """Track the captured addresses and ports that change after their step has run. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Rules for renewing certificates and validating their names and destinations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ The observed state is authoritative. The state file adds what labels do not hold
 operation, a passed health gate, a stop that the user requested, or the inputs of an image's last build.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace

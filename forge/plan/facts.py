@@ -1,13 +1,12 @@
 """Template values that exist only once parts of the lab have been created."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from forge.frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterAddresses:
+class ClusterAddresses(Frozen):
     """The API URL, addresses and CA with which other members of the lab network reach a cluster.
 
     Attributes:
@@ -21,8 +20,7 @@ class ClusterAddresses:
     ca: str
 
 
-@dataclass(frozen=True, slots=True)
-class RuntimeFacts:
+class RuntimeFacts(Frozen):
     """The runtime values currently available to templates.
 
     Attributes:

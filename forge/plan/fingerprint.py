@@ -9,8 +9,6 @@ random key.
 The HMAC is taken of the plain hash. So a plain hash in a label or a state converts without its inputs.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

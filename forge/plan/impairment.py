@@ -1,12 +1,9 @@
 """Value types for the delay, jitter, loss and bandwidth limit of links and network faults."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
+from forge.frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class Impairment:
+class Impairment(Frozen):
     """The delay, loss and bandwidth limit of a link or a network fault.
 
     Attributes:
@@ -49,8 +46,7 @@ CLEAR = Impairment()
 CUT = Impairment(loss=1.0)
 
 
-@dataclass(frozen=True, slots=True)
-class LinkResource:
+class LinkResource(Frozen):
     """A link between two clusters or services, with the impairment of each direction.
 
     The ends are given as keys, such as `cluster/east`.

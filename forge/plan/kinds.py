@@ -4,11 +4,10 @@ These traits are here, and not in the kinds' own modules, because they must be k
 alone: `down` has no forge.yaml, and the public functions `diff` and `order` get no catalog.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Literal
+
+from forge.frozen import Frozen
 
 # fmt: off
 type KindName = Literal[
@@ -23,8 +22,7 @@ The last four have no traits, because they are not resources that a lab creates 
 """
 
 
-@dataclass(frozen=True, slots=True)
-class KindTraits:
+class KindTraits(Frozen):
     """How the resources of one kind relate to other resources.
 
     Attributes:

@@ -1,9 +1,9 @@
 """References to Kubernetes objects and Helm releases."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
+
+from forge.frozen import Frozen
 
 FIELD_MANAGER = "praxis-forge"
 """The field manager name under which Forge applies its own manifests to a Kubernetes API."""
@@ -21,8 +21,7 @@ def has_ttl(job: Object) -> bool:
     return (job.get("spec") or {}).get("ttlSecondsAfterFinished") is not None
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectRef:
+class ObjectRef(Frozen):
     """A reference to a Kubernetes object as of Forge's last write.
 
     Attributes:
@@ -91,8 +90,7 @@ class ObjectRef:
         return now.uid == self.uid and same
 
 
-@dataclass(frozen=True, slots=True)
-class CommandEdit:
+class CommandEdit(Frozen):
     """A change that an `exec` step's command made to an object that another step had applied.
 
     Attributes:

@@ -4,8 +4,6 @@ Dependencies are created before their dependents and removed after them. A repla
 also waits for the removal of resources that use the old one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from graphlib import CycleError, TopologicalSorter
 

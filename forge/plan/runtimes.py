@@ -1,14 +1,10 @@
 """The capabilities of each runtime. The planner checks these instead of comparing the runtime's name."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
-
+from forge.frozen import Frozen
 from forge.plan.resources import Driver
 
 
-@dataclass(frozen=True, slots=True)
-class RuntimeTraits:
+class RuntimeTraits(Frozen):
     """The differences between runtimes that a plan depends on.
 
     Attributes:

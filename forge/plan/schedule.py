@@ -3,8 +3,6 @@
 Such an action is a *task*. Its key has the task as its kind, and the resource that it belongs to as its name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 

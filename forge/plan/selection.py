@@ -1,15 +1,13 @@
 """Narrow a lab to the resources that a command names, and their dependencies. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from forge.frozen import Frozen
 from forge.plan.values import Condition, Desired, Key
 
 
-@dataclass(frozen=True, slots=True)
-class Reach:
+class Reach(Frozen):
     """Which resources a partial run, such as `up SERVICE`, includes.
 
     Attributes:

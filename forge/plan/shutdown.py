@@ -1,7 +1,5 @@
 """Decide the order in which services end: each after those that depend on it. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 

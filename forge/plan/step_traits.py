@@ -3,8 +3,6 @@
 For a resource that is not a step, each returns False.
 """
 
-from __future__ import annotations
-
 from forge.plan.resources import StepResource
 from forge.plan.values import PENDING, Desired, Observed, Phase
 from forge.spec.stacks import StepType

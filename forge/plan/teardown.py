@@ -1,7 +1,5 @@
 """Order the removals that need the rest of the lab to be running, such as those with undo commands."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise

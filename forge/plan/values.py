@@ -4,13 +4,12 @@ desire(spec) -> Desired      observe(host) -> Observed      state file -> Record
 diff(desired, observed, recorded) -> Change                 order(changes) -> Action
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import cast
 
+from forge.frozen import Frozen
 from forge.plan.applied_fields import FieldEdit, Fields
 from forge.plan.kinds import NO_TRAITS, TRAITS, KindName, KindTraits
 from forge.plan.objects import UNDO, CommandEdit, HelmRelease, ObjectRef, StepOutput
@@ -55,16 +54,14 @@ class Key:
         return cls(cast("KindName", kind), name)
 
 
-@dataclass(frozen=True, slots=True)
-class Owner:
+class Owner(Frozen):
     """The environment that owns a resource: its name and the id generated for its state directory."""
 
     environment: str
     environment_id: str
 
 
-@dataclass(frozen=True, slots=True)
-class Allocation:
+class Allocation(Frozen):
     """A lab's allocated addresses.
 
     Attributes:
@@ -108,8 +105,7 @@ class Need:
     condition: Condition = Condition.STARTED
 
 
-@dataclass(frozen=True, slots=True)
-class Desired:
+class Desired(Frozen):
     """The desired state of one resource.
 
     Attributes:
@@ -182,16 +178,14 @@ class Phase(StrEnum):
     BROKEN = "broken"  # exists, but never started or lost something it needs
 
 
-@dataclass(frozen=True, slots=True)
-class EndedRun:
+class EndedRun(Frozen):
     """A finished run of a program: its start in Unix seconds, and its duration."""
 
     started_at: float
     seconds: float
 
 
-@dataclass(frozen=True, slots=True)
-class Observed:
+class Observed(Frozen):
     """The live state of one resource.
 
     Attributes:
@@ -263,8 +257,7 @@ class RecordPhase(StrEnum):
     REMOVING = "removing"
 
 
-@dataclass(frozen=True, slots=True)
-class Recorded:
+class Recorded(Frozen):
     """A resource's entry in the state file.
 
     For in-cluster resources, `id` is the cluster's id, and `objects` and `releases` list what it created or
@@ -343,8 +336,7 @@ class Verb(StrEnum):
     KEEP = "keep"
 
 
-@dataclass(frozen=True, slots=True)
-class Change:
+class Change(Frozen):
     """A planned action on one resource, such as creating or replacing it, with its cause.
 
     UPDATE reconciles in place and may find nothing to do. WAIT only waits until the resource is healthy; KEEP
@@ -379,8 +371,7 @@ class Change:
     are_edits_unknown: bool = field(default=False, compare=False)
 
 
-@dataclass(frozen=True, slots=True)
-class Action:
+class Action(Frozen):
     """A change and the dependencies that it waits for.
 
     For a REMOVE, `after` lists the actions that must finish first, and their conditions are ignored.
@@ -390,8 +381,7 @@ class Action:
     after: tuple[Need, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Plan:
+class Plan(Frozen):
     """The actions of a run in dependency order, and the resources that stay unchanged.
 
     Attributes:

@@ -5,8 +5,6 @@ Forge's health checks run on the same machine, and so do all services of the emb
 must not affect them.
 """
 
-from __future__ import annotations
-
 import secrets
 import socket
 from pathlib import Path

@@ -4,8 +4,6 @@ One deadline covers a whole probe. httpx's timeouts apply to each read, which a 
 second never exceeds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
@@ -25,7 +23,7 @@ from waiting for an endless stream.
 """
 _PROXY_CLOSE_S = 0.5
 
-Exempt = Callable[[socket.socket], None]
+type Exempt = Callable[[socket.socket], None]
 """A function that prepares a probe's socket, so that injected network faults do not affect the probe.
 
 This concerns faults against programs on this machine (the peer `host`). See exemption.py.

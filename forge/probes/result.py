@@ -1,17 +1,15 @@
 """Build an HTTP probe's request, and turn responses and timeouts into probe results."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+
+from forge.frozen import Frozen
 
 _INTERIM_START = re.compile(rb"HTTP/[0-9.]+ 1(?!01)[0-9][0-9]\b")
 _HEAD_END = re.compile(rb"\n\r?\n")
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeResult:
+class ProbeResult(Frozen):
     """The outcome of one health probe, with a detail such as `connection refused` or `HTTP 503`."""
 
     ok: bool

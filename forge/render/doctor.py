@@ -1,7 +1,5 @@
 """Format the findings of `doctor` as text and JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

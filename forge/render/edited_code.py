@@ -1,7 +1,5 @@
 """Format the warnings about services that may run old code, because files were edited after their start."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping, Sequence
 

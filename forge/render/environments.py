@@ -1,7 +1,5 @@
 """Format the labs listed by `ls` and `gc` as text and JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

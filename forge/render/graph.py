@@ -1,7 +1,5 @@
 """Format the dependency graph as text, Mermaid or Graphviz, omitting transitively implied edges."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

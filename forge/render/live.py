@@ -1,7 +1,5 @@
 """The live progress table on a terminal: each resource's current action and elapsed time."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 import time

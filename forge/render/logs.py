@@ -1,20 +1,18 @@
 """Format service log lines and parse `--since`."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 
 from forge import durations
 from forge.errors import UsageError
+from forge.frozen import Frozen
 from forge.plan.interfaces.host import LogLine
 from forge.render.style import Style, service_colour
 
 
-@dataclass(frozen=True, slots=True)
-class LogStyle:
+class LogStyle(Frozen):
     """The layout of log lines. `width` is the length of the longest service name."""
 
     width: int

@@ -1,7 +1,5 @@
 """Format the object differences of `plan --diff` as text and JSON."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict

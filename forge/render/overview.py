@@ -3,12 +3,11 @@
 Other resources get a row only if they have a problem.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from forge.frozen import Frozen
 from forge.plan.clusters.kind_config import published_ports
 from forge.plan.faults.node_faults import node_faults
 from forge.plan.faults.records import Fault, FaultMode, FaultTarget, TargetType
@@ -25,8 +24,7 @@ _HEADING = ("NAME", "STATUS", "READY", "RESTARTS", "AGE", "ADDRESS")
 _UNITS = (("d", 86400), ("h", 3600), ("m", 60))
 
 
-@dataclass(frozen=True, slots=True)
-class _Row:
+class _Row(Frozen):
     """A row of the `status` table.
 
     Any entry in `problems` makes `status` exit with an error, and is printed in full below the table.

@@ -1,7 +1,5 @@
 """Format a plan as text and JSON."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from typing import Any, Final

@@ -12,8 +12,6 @@ Excerpts arrive with secrets masked. Control characters are escaped here, so tha
 file cannot move a terminal's cursor.
 """
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -3,8 +3,6 @@
 Each action's result is printed once, and an action that takes long reports what it is waiting for.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from forge.notes import WarningNote

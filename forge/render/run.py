@@ -1,7 +1,5 @@
 """Format a run's progress events and its summary, with timings and the critical path."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import groupby
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Format the line that `up --watch` prints after the user has saved a file."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 _MOST_NAMES = 3

@@ -1,7 +1,5 @@
 """Format `status --wide` and `service list` as tables and JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any

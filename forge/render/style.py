@@ -1,10 +1,9 @@
 """ANSI colours and duration formatting."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Final
+
+from forge.frozen import Frozen
 
 _CODES: Final = {
     "bold": "1",
@@ -18,8 +17,7 @@ _CODES: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Style:
+class Style(Frozen):
     """Applies ANSI colours if `coloured` is set."""
 
     coloured: bool = False

@@ -1,7 +1,5 @@
 """Schema of what a build may read besides its context: additional contexts, secrets and SSH keys."""
 
-from __future__ import annotations
-
 from typing import Annotated, Self
 
 from pydantic import Field, model_validator

@@ -1,7 +1,5 @@
 """Schema of certificates, generated secrets and inputs."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from pydantic import Field, ValidatorFunctionWrapHandler, WrapValidator

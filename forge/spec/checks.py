@@ -4,8 +4,6 @@ Rules report problems by field path, which `Source` maps to a location. FILE_RUL
 files, and USE_RULES inspect each template in its scope.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from forge.spec.files import Files

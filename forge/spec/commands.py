@@ -1,7 +1,5 @@
 """The `command` and `entrypoint` of a service, each a list or a string that is split into words."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Schema of a service's container options, such as capabilities, DNS settings and resource limits."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 

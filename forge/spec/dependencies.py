@@ -1,7 +1,5 @@
 """Schema of a service's dependsOn."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from pydantic import (

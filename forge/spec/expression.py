@@ -7,13 +7,13 @@
 There are no filters, conditions or loops. Both validation and forge/stack/template.py use this module.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum
 from functools import lru_cache
+
+from forge.frozen import Frozen
 
 ROOTS: Mapping[str, str] = {
     "cluster": "cluster.name or cluster.properties.KEY",
@@ -46,8 +46,7 @@ class Unknown(Enum):
     ANY = "any"
 
 
-@dataclass(frozen=True, slots=True)
-class Expression:
+class Expression(Frozen):
     """One `{{ }}` expression of a template: a dotted path, or a quoted literal.
 
     Attributes:

@@ -4,8 +4,6 @@ Each type checks one value and describes its constraint in the JSON Schema. Erro
 and never quote a value that may be secret.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import Annotated, Any, LiteralString

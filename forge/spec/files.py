@@ -1,17 +1,16 @@
 """Read-only access to the files that forge.yaml references, for validation."""
 
-from __future__ import annotations
-
 import errno
 import io
 import posixpath
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 from typing import Protocol
 
 import webencodings
+
+from forge.frozen import Frozen
 
 MAX_TEMPLATE_BYTES = 1024 * 1024
 """The maximum size of a template file, or of a file that forge.yaml includes."""
@@ -36,8 +35,7 @@ class Files(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
-class NoFiles:
+class NoFiles(Frozen):
     """Treat every file as present but unreadable, for configuration that was not loaded from disk."""
 
     def find(self, path: str, root: str) -> Found:  # noqa: ARG002 - required by the protocol
@@ -47,8 +45,7 @@ class NoFiles:
         return None
 
 
-@dataclass(frozen=True, slots=True)
-class FolderFiles:
+class FolderFiles(Frozen):
     """Finds and reads the files that forge.yaml references on disk, relative to its *folder*.
 
     `on_read` is called with each file's path before it is read.

@@ -1,7 +1,5 @@
 """Read the address ranges that a cluster's `kindConfig` sets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from ipaddress import IPv4Network

@@ -1,7 +1,5 @@
 """The schema of `spec.forwards`."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated
 

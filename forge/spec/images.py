@@ -1,7 +1,5 @@
 """Schema of spec.images, and the normal form of an image reference."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Mapping, Sequence

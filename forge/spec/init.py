@@ -3,8 +3,6 @@
 It is either an example lab, or a lab that includes the user's Compose file or Procfile.
 """
 
-from __future__ import annotations
-
 import json
 import re
 

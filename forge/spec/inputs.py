@@ -4,12 +4,10 @@ Substitution precedes validation, so an unquoted scalar may become a number. `$$
 keep their original text for `config show`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, child
 from forge.spec.parser.scalars import resolve
 from forge.spec.schema_errors import SchemaViolation
@@ -21,8 +19,7 @@ _NAMING_FIELDS = {"name", "namespace", "image", "nodeImage", "clusterPrefix", "r
 _FREE_FORM = {"env", "args", "data", "values", "properties", "kindConfig"}
 
 
-@dataclass(frozen=True, slots=True)
-class _Input:
+class _Input(Frozen):
     """An entry of `spec.inputs`. `value` is None if the variable is unset and has no default."""
 
     name: str

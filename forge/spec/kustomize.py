@@ -1,7 +1,5 @@
 """Schema of the `images` and `patches` of a step, which have the same fields as in Kustomize."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from pydantic import Field, model_validator

@@ -3,8 +3,6 @@
 This is a module of its own, because commands that read only the state need it but not the schema.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

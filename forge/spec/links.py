@@ -1,7 +1,5 @@
 """The schema of `network.links`."""
 
-from __future__ import annotations
-
 import re
 from itertools import permutations, product
 from typing import Annotated, Final, Self

@@ -3,14 +3,13 @@
 Loading changes nothing on disk, and its errors mask the values that may be secret.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 
 from forge.errors import Place
+from forge.frozen import Frozen
 from forge.spec.checks import check
 from forge.spec.compose.choice import NO_CHOICE, ComposeChoice
 from forge.spec.compose.project import ComposeReader, ProjectIdentity
@@ -37,8 +36,7 @@ from forge.spec.source import Document, Source, file_name
 from forge.spec.validate import validate
 
 
-@dataclass(frozen=True, slots=True)
-class Loaded:
+class Loaded(Frozen):
     """A forge.yaml that was loaded and validated.
 
     Attributes:

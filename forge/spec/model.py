@@ -4,8 +4,6 @@ Services, images, steps and certificates have their own modules. Checks across f
 forge/spec/rules.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from operator import not_
 from typing import Annotated, Any, Literal, Self

@@ -1,11 +1,9 @@
 """Find where a service or pod in forge.yaml uses the name of a service as a host name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.spec.model import Environment
 from forge.spec.services import Service
 
@@ -15,8 +13,7 @@ _HOST_VARIABLE = re.compile(r"HOST|ADDR|SERVER|ENDPOINT|PEER", re.IGNORECASE)
 _WORD = re.compile(r"(?<![\w./-])[\w.-]+")
 
 
-@dataclass(frozen=True, slots=True)
-class NameUse:
+class NameUse(Frozen):
     """A place in forge.yaml where one program uses another's name as a host.
 
     Attributes:

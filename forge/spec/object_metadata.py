@@ -1,7 +1,5 @@
 """Schema of the labels and annotations of an object that Forge generates."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from operator import not_

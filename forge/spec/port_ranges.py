@@ -1,7 +1,5 @@
 """Expand a port range, as in `"9000-9002:8000-8002"`, into one entry for each port."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -4,13 +4,11 @@ A Problem is meant to be safe to print: its message quotes only keys and values 
 names, and its excerpt is already masked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import StrEnum
 
 from forge.errors import Place, UsageError
+from forge.frozen import Frozen
 
 _SCHEMA_CODES = frozenset({"FG0103", "FG0104", "FG0105", "FG0106", "FG0107"})
 
@@ -22,8 +20,7 @@ class Severity(StrEnum):
     WARNING = "warning"
 
 
-@dataclass(frozen=True, slots=True)
-class Excerpt:
+class Excerpt(Frozen):
     """A masked source line, with the caret's column (from 1) and length."""
 
     text: str
@@ -31,8 +28,7 @@ class Excerpt:
     length: int = 1
 
 
-@dataclass(frozen=True, slots=True)
-class Problem:
+class Problem(Frozen):
     """One error or warning about forge.yaml or a file that it includes.
 
     Attributes:

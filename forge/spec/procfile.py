@@ -8,8 +8,6 @@ A Procfile states no order, so there are three kinds of lines:
   fails is tried again for some time.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, NamedTuple
 

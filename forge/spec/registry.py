@@ -1,7 +1,5 @@
 """Schema of spec.registry."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final, Self
 

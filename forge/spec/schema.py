@@ -3,8 +3,6 @@
 Editors pick it up from a first line `# yaml-language-server: $schema=<file>`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.spec.model import API_VERSION, Environment

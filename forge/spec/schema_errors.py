@@ -4,14 +4,13 @@ Messages name types but never values, which may be secret. The one exception is 
 value, shown with its correction.
 """
 
-from __future__ import annotations
-
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from difflib import get_close_matches
 from typing import Any
 
 from pydantic_core import ErrorDetails
 
+from forge.frozen import Frozen
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, display_key, kind_of
 from forge.spec.problems import Problem
 from forge.spec.redaction.spans import doubtful_parts, holds_secrets
@@ -47,8 +46,7 @@ _EXPECTED_TYPES = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class SchemaViolation:
+class SchemaViolation(Frozen):
     """A schema error at a path in forge.yaml.
 
     Attributes:

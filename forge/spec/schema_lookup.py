@@ -1,7 +1,5 @@
 """Look up valid keys and their descriptions in the schema."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Schema of spec.services."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from operator import not_

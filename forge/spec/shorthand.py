@@ -3,8 +3,6 @@
 This works on YAML nodes so that the spelling survives: `1.10` must not become `1.1`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, at, child

@@ -1,7 +1,5 @@
 """Render the configuration for `config show`, masking possible secrets by default."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

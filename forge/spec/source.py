@@ -4,8 +4,6 @@ A field is given as a field path: its camelCase keys and list indices in the val
 `("spec", "services", 0)`. The indices differ from those in the file if validation removed invalid entries.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace

@@ -5,8 +5,6 @@ registry in forge/spec/steps.py is imported only when pydantic builds the valida
 `DeferredStack` keeps that validator out of the one for the whole file.
 """
 
-from __future__ import annotations
-
 from functools import reduce
 from operator import not_, or_
 from typing import TYPE_CHECKING, Annotated, Any, Literal

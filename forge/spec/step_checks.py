@@ -1,7 +1,5 @@
 """Checks that several step types share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from forge.spec.parser.nodes import Path

@@ -4,8 +4,6 @@ Importing this module loads every step type, which is slow. Other code uses forg
 this module only when needed.
 """
 
-from __future__ import annotations
-
 from forge.spec.stacks import BaseStep, ForEachStep, Stack, Step, StepType
 from forge.stack.steps.capture import CaptureStep
 from forge.stack.steps.configmap import ConfigMapStep

@@ -1,7 +1,5 @@
 """Suggest corrections for typos."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from difflib import get_close_matches
 

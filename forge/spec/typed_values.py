@@ -4,8 +4,6 @@ A chart takes the string "false" as true, so a template that is a whole value ke
 helm reads every number as a float, and Kubernetes accepts only text in labels, annotations and variables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from forge.spec.expression import Expression, TemplateSyntaxError, as_text, parse

@@ -4,15 +4,14 @@ Invalid elements are reported and removed, and the rest is validated again. One 
 others, and the rules still see every valid element.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
 from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
+from forge.frozen import Frozen
 from forge.spec.model import API_VERSION, Environment
 from forge.spec.parser.nodes import ListNode, Node, Path, at, child, plain, with_spelled_floats
 from forge.spec.schema_errors import SchemaViolation, translate_error
@@ -38,8 +37,7 @@ They are the top level of forge.yaml, whose missing keys come from `_PLACEHOLDER
 """
 
 
-@dataclass(frozen=True, slots=True)
-class ValidationResult:
+class ValidationResult(Frozen):
     """The result of validating a forge.yaml against the schema.
 
     Attributes:

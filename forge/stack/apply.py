@@ -1,7 +1,5 @@
 """Base classes and helpers for the step types that apply Kubernetes objects."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ The code that removes a forwarded DNS zone is here, and not in the `core-dns-for
 may be gone from forge.yaml by the time of the removal.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import suppress

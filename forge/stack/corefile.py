@@ -1,7 +1,5 @@
 """Add and remove forwarding server blocks in a CoreDNS Corefile."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 

@@ -4,8 +4,6 @@ Listings are recursive and sorted by full path (`crds/a.yaml` before `deployment
 kustomization files do not count as manifests.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable, Iterator
 

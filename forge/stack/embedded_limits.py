@@ -3,8 +3,6 @@
 Remote charts and URLs are not checked, so that planning a new lab needs no network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

@@ -3,11 +3,8 @@
 The scope is fetched again for each inner step, so it sees earlier captures.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -15,6 +12,7 @@ from pydantic import ValidationError
 from pydantic.alias_generators import to_camel
 
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.resources import StepResource
@@ -34,8 +32,7 @@ if TYPE_CHECKING:  # the registry imports the step types, which use this module
     from forge.spec.stacks import ForEachStep, Step
 
 
-@dataclass(frozen=True, slots=True)
-class RenderedStep:
+class RenderedStep(Frozen):
     """A rendered step, the scope for its template files, and a display name such as `capture, item 2`."""
 
     step: StepType

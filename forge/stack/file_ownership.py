@@ -1,7 +1,5 @@
 """Tell the files that a lab wrote from those that were there before it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import PurePosixPath
 

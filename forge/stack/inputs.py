@@ -1,7 +1,5 @@
 """The files and other inputs that a step reads, besides its own fields. A step type may define more."""
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 from abc import ABC, abstractmethod

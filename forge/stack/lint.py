@@ -1,7 +1,5 @@
 """Check the manifests and chart paths that steps refer to, before any cluster is created."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 

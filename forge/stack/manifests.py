@@ -3,13 +3,10 @@
 Lists are expanded, and all problems are reported together. Schema validation is left to the API server.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from typing import Any
 
 import webencodings
@@ -17,6 +14,7 @@ import yaml
 
 from forge import kubeyaml
 from forge.errors import OperationFailed, Place
+from forge.frozen import Frozen
 from forge.plan.objects import Object
 from forge.spec.parser.pasted import paste_problem
 from forge.spec.parser.text import lines_of
@@ -24,16 +22,14 @@ from forge.spec.parser.text import lines_of
 KUSTOMIZATION_FILES = frozenset({"kustomization.yaml", "kustomization.yml", "Kustomization"})
 
 
-@dataclass(frozen=True, slots=True)
-class ManifestDocument:
+class ManifestDocument(Frozen):
     """An object and where it comes from: `base/crds.yaml, document 3 (line 41)`."""
 
     object: Object
     place: str
 
 
-@dataclass(frozen=True, slots=True)
-class _Problem:
+class _Problem(Frozen):
     place: Place
     text: str
 

@@ -1,7 +1,5 @@
 """Choose the namespace of an object or release whose step does not specify one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The base class and the polling loop of the steps that wait, such as `wait` and `capture`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 from forge.plan.objects import ObjectRef, StepOutput

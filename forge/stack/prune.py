@@ -3,8 +3,6 @@
 Anything that another step takes over is kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Delete a step's objects for `up --replace`, and recognize errors about immutable fields."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Execute one stack step: expand for-each, and apply retries and timeouts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial

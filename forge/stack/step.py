@@ -4,15 +4,13 @@ A step's serialized fields go into its fingerprint. A new field therefore needs 
 its default, or else the steps of existing labs would look changed and run again.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, ClassVar, Protocol
 
 from pydantic import BeforeValidator, Field
 
+from forge.frozen import Frozen
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -58,8 +56,7 @@ class BaseStep(SpecModel):
     type: str
 
 
-@dataclass(frozen=True, slots=True)
-class StepSources:
+class StepSources(Frozen):
     """The files, adapters and template values from which a rendered step works out its objects.
 
     `name` identifies the step in errors.

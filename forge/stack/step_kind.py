@@ -4,8 +4,6 @@ A step's fingerprint (forge/stack/changes/fingerprint.py) is empty until every v
 `resolve` then computes it. A changed step is run again in place, never replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace

@@ -1,13 +1,12 @@
 """The base class of runnable steps, and the types of a step's arguments and result."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from forge import delete
 from forge.errors import Interrupted
+from forge.frozen import Frozen
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
@@ -31,8 +30,7 @@ class RunnableStep(StepType):
         """Run the step once. Record objects and outputs with `task.context.intend` before creating them."""
 
 
-@dataclass(frozen=True, slots=True)
-class StepTask:
+class StepTask(Frozen):
     """One rendered step, or one for-each iteration, ready to run.
 
     Attributes:
@@ -118,8 +116,7 @@ class StepTask:
         return Interrupted("FG0757", f"{self.name} was interrupted", signal_number=2)
 
 
-@dataclass(frozen=True, slots=True)
-class StepResult:
+class StepResult(Frozen):
     """The objects, captured values, releases and outputs that a step produced.
 
     Attributes:

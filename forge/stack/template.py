@@ -4,8 +4,6 @@ The syntax is defined in forge/spec/expression.py. An undefined path fails the s
 anything.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING
@@ -38,7 +36,7 @@ MAX_FIELD_BYTES = 8192
 MAX_FILE_BYTES = 1024 * 1024
 """Size limit of a rendered file. A Kubernetes object is at most 1.5 MiB."""
 
-Scope = Mapping[str, object]
+type Scope = Mapping[str, object]
 
 
 class TemplateFailed(OperationFailed):

@@ -5,17 +5,16 @@ a failed write is ignored and an unreadable line is skipped. The log holds no pr
 tool's output.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 
 from forge import atomic
+from forge.frozen import Frozen
 from forge.plan.faults.records import Fault
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
 
@@ -27,8 +26,7 @@ _MAX_TEXT = 400
 _UNRECORDED = (ActionEventType.PROGRESS, ActionEventType.GATE, ActionEventType.ACTED)
 
 
-@dataclass(frozen=True, slots=True)
-class Activity:
+class Activity(Frozen):
     """One entry of a lab's activity log. `at` is in Unix seconds, and the other fields depend on `type`:
 
     type      subject        word          text

@@ -4,8 +4,6 @@ That directory lies outside the user's project. A file inside the project would 
 `git clean` would delete the only record of a paused container.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shlex

@@ -1,7 +1,5 @@
 """The JSON encoding of the faults in a lab's state. Decoding raises ValueError, KeyError or TypeError."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import astuple

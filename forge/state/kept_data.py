@@ -5,8 +5,6 @@ that created it, and this record has the ids of a folder's earlier labs. The rec
 directory: `git clean` must not lose it, and a copy of the folder must not inherit it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Collection

@@ -4,8 +4,6 @@ Mounts, keys and running processes hold absolute paths, and a copy of the state 
 containers. So a state works only in the directory that it was made in.
 """
 
-from __future__ import annotations
-
 import glob
 import json
 import shlex

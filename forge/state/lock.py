@@ -4,18 +4,17 @@ There is one lock per state directory, and one per lab name on this host. The lo
 with their process. Each lock file names its holder for waiting commands.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from forge.errors import LockHeld, OperationFailed
+from forge.frozen import Frozen
 
 if TYPE_CHECKING:
     from filelock import FileLock
@@ -25,8 +24,7 @@ _POLL_S = 0.05
 _ATTEMPTS = 20
 
 
-@dataclass(frozen=True, slots=True)
-class LockHolder:
+class LockHolder(Frozen):
     """The process that holds a lock. `since` is in Unix seconds."""
 
     pid: int

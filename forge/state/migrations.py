@@ -3,8 +3,6 @@
 The next write saves the result. `forge.app.migration` does the part that needs forge.yaml.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -17,7 +15,7 @@ API_VERSION = "forge.praxis.dev/state/v1alpha1"
 VERSION = 4
 """The version of the state file format that this Forge writes, stored in the file's `version` field."""
 
-Migration = Callable[[dict[str, Any]], dict[str, Any]]
+type Migration = Callable[[dict[str, Any]], dict[str, Any]]
 
 
 def _unchanged(document: dict[str, Any]) -> dict[str, Any]:

@@ -3,16 +3,15 @@
 The state holds what resource labels cannot: actions in progress, address allocations and manual stops.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from ipaddress import ip_address, ip_network
 from itertools import chain
 from typing import Any
 
+from forge.frozen import Frozen
 from forge.plan.applied_fields import fields_json, parse_fields
 from forge.plan.faults import links
 from forge.plan.faults.records import Fault
@@ -26,8 +25,7 @@ STOP = "stop"
 """The value of `Operation.command` that records a `praxis-forge stop` of the whole lab."""
 
 
-@dataclass(frozen=True, slots=True)
-class Operation:
+class Operation(Frozen):
     """The last command that changed the lab.
 
     `at` is in Unix seconds. `outcome` is `running`, `done`, `failed` or `interrupted`; a killed command
@@ -39,16 +37,14 @@ class Operation:
     outcome: str = "running"
 
 
-@dataclass(frozen=True, slots=True)
-class Suspension:
+class Suspension(Frozen):
     """The record of a `suspend`: its Unix time, and the services and clusters that it froze."""
 
     at: float
     frozen: tuple[Key, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class State:
+class State(Frozen):
     """The recorded state of one lab.
 
     Attributes:

@@ -4,8 +4,6 @@ The values of `--set` may be confidential, so all of these are stored with the l
 state.json.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The record is kept in the user's state directory. A Compose file does not distin
 database from a worker, and the data that such a job may drop outlives the lab.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

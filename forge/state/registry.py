@@ -3,16 +3,15 @@
 It lets Forge find a lab whose directory is unknown or deleted.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 from typing import NamedTuple
 
 from forge import atomic
+from forge.frozen import Frozen
 from forge.state.lock import host_directory
 
 _WITNESSED = ".gitignore"
@@ -31,8 +30,7 @@ class Place(NamedTuple):
     file: str
 
 
-@dataclass(frozen=True, slots=True)
-class RegistryEntry:
+class RegistryEntry(Frozen):
     """A registered lab. `state_dir` and `config` are absolute paths."""
 
     environment: str

@@ -7,8 +7,6 @@ Rewriting every record for every action would take quadratic time, so a running 
 records to state.log and rewrites the file only now and then.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Locate the folder through which test processes share a lab; forge/testing/sharing.py describes it."""
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 from pathlib import Path

@@ -6,22 +6,20 @@ on a service that could have taken over, and memory or data that outlives a roun
 such partner, so its outage always counts.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.parts import executable_of
 from forge.fault_run.reset import LabSurvey
+from forge.frozen import Frozen
 from forge.spec.services import Service
 from forge.sweep.outcomes import Row
 from forge.sweep.selection import Experiment
 
 
-@dataclass(frozen=True, slots=True)
-class Layout:
+class Layout(Frozen):
     """The services of a running lab and their ports, used to guess which services can replace each other.
 
     Attributes:

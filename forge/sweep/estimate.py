@@ -1,7 +1,5 @@
 """Estimate how long a sweep takes, and say how to shorten one of many replicas. No I/O."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING

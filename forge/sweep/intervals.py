@@ -4,13 +4,12 @@ The traffic runs only during a *period*: a round, or a named interval such as th
 to the last period that began before it, so the rows and the intervals add up to the history.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from forge.api.observations import Request
+from forge.frozen import Frozen
 
 
 @dataclass(slots=True)
@@ -27,8 +26,7 @@ class Period:
     is_after_restart: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Interval:
+class Interval(Frozen):
     """The number of requests and failures in a part of a sweep that has no table row, like the baseline."""
 
     name: str

@@ -1,7 +1,5 @@
 """List the faults on a cluster's worker nodes, which a sweep runs only if an argument names nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

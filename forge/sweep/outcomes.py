@@ -3,8 +3,6 @@
 The outcomes use the same checks as the assertions of forge.api, so a sweep and a test always agree.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import statistics
@@ -18,6 +16,7 @@ from forge.app.systems.base import OWN_LAB, System
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.rejections import RateLimit, rate_limit, without_rate_limit
 from forge.fault_run.reset import LabSurvey, ResetMethod
+from forge.frozen import Frozen
 from forge.sweep.intervals import Interval
 from forge.sweep.selection import Experiment
 
@@ -25,8 +24,7 @@ _WHOLE_OUTAGE = 0.8
 _EXIT = re.compile(r"service (\S+ (?:exited|stopped running).*) without a fault")
 
 
-@dataclass(frozen=True, slots=True)
-class Row:
+class Row(Frozen):
     """One row of the sweep's table: the result of one experiment. Secrets in its texts are masked.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Format the opening of a sweep's HTML report: the findings and the table. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from html import escape
 

@@ -1,10 +1,8 @@
 """Work out how long a pod must hang before Kubernetes stops sending it requests. No I/O."""
 
-from __future__ import annotations
-
 import math
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.plan.objects import Object
 
 _LONGEST_HOLD_S = 60.0
@@ -12,8 +10,7 @@ _MARGIN_S = 5.0
 """The time for a Service to drop an unready pod, and for enough requests to succeed without it."""
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeHold:
+class ProbeHold(Frozen):
     """The hold that a fault on one of several pods, or on a node, needs.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Format a sweep as a table, as JSON and as JUnit XML. No I/O."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from typing import Any

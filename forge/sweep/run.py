@@ -4,8 +4,6 @@ A round begins once the lab works, after any reset. It injects the fault, holds 
 until the lab works again.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,19 +1,17 @@
 """Choose and order the faults of a sweep. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from forge.api import fault_kinds
 from forge.errors import UsageError
 from forge.fault_run import patterns
+from forge.frozen import Frozen
 from forge.plan.faults.records import FaultMode, TargetType
 from forge.sweep.probe_times import ProbeHold
 
 
-@dataclass(frozen=True, slots=True)
-class OptIn:
+class OptIn(Frozen):
     """Marks a fault that a sweep runs only if an argument asks for it, and gives the reason.
 
     Attributes:
@@ -28,8 +26,7 @@ class OptIn:
     own_target: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Experiment:
+class Experiment(Frozen):
     """One fault on one target, which a sweep tries in a round and reports as a row of its table.
 
     Attributes:

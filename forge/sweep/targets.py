@@ -1,7 +1,5 @@
 """List the faults that apply to a running lab, and mark those that would delete data."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Clean up a shared lab on behalf of a test process that was killed; see sharing.py."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

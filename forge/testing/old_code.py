@@ -1,7 +1,5 @@
 """Stop pytest and `praxis-forge test` before they judge code or a schema from before an edit."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 

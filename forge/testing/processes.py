@@ -4,8 +4,6 @@
 start` and `gunicorn app:app` read that variable themselves, and a database has a port of its own.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 

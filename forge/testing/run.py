@@ -1,7 +1,5 @@
 """Give each pytest test its lab, and save the timeline and logs of a failed test."""
 
-from __future__ import annotations
-
 import logging
 import os
 import re

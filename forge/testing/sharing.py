@@ -12,8 +12,6 @@ Each process has a watchdog, a shell that waits on a pipe. If the pipe closes wi
 runs `python -m forge.testing` to leave in its place. It shares the lock on `users` until then.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os
@@ -39,7 +37,7 @@ from forge.errors import ForgeError, OperationFailed
 from forge.plan.data_safety.deletion_policy import TEST, UP
 from forge.state.tested import sharing_folder
 
-Say = Callable[[str], None]
+type Say = Callable[[str], None]
 _WATCHDOG = ("/bin/sh", "-c", 'read _ || exec "$@"', "sh", sys.executable, "-P", "-m", "forge.testing")
 
 

@@ -1,7 +1,5 @@
 """Show Forge's warnings in pytest's summary. pytest hides the log of a test that passes."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

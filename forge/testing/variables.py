@@ -1,7 +1,5 @@
 """The environment in which `praxis-forge test` runs its command."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

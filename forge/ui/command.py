@@ -1,7 +1,5 @@
 """Run the web server of `praxis-forge ui` until a signal arrives, and optionally open a browser."""
 
-from __future__ import annotations
-
 import asyncio
 import html
 import signal

@@ -6,8 +6,6 @@ rebinding). The check of the Origin header stops a site that has learnt the toke
 nothing of the lab, and need no token.
 """
 
-from __future__ import annotations
-
 import hmac
 import logging
 

@@ -3,21 +3,19 @@
 One definition gives both the command line that a button shows and the API call that it makes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from forge.api import Faults, Item, ItemHealth, Snapshot, fault_kinds
+from forge.frozen import Frozen
 
 _SCALABLE = ("Deployment", "StatefulSet", "ReplicaSet")
 _RUNS = (ItemHealth.HEALTHY, ItemHealth.STARTING, ItemHealth.FAILING)
 _FLAGS = {"peers": "--peer", "duration": "--for"}
 
 
-@dataclass(frozen=True, slots=True)
-class FaultButton:
+class FaultButton(Frozen):
     """A button on the page that injects or restores a fault.
 
     Attributes:
@@ -31,8 +29,7 @@ class FaultButton:
     run: Callable[[Faults], object] = field(compare=False)
 
 
-@dataclass(frozen=True, slots=True)
-class Choice:
+class Choice(Frozen):
     """A setting of the fault buttons, such as their duration.
 
     `values` holds the pairs of a value and its label that the user can choose from. The first is the default.
@@ -47,8 +44,7 @@ class Choice:
         return next((v for v, _ in self.values if v == chosen.get(self.name)), self.values[0][0])
 
 
-@dataclass(frozen=True, slots=True)
-class Group:
+class Group(Frozen):
     title: str
     offers: Sequence[FaultButton]
     choices: Sequence[Choice] = ()

@@ -4,8 +4,6 @@ The page polls these routes, so the server does no work while no browser has it 
 stable API.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import shlex

@@ -6,8 +6,6 @@ key, until all edges accept the new one. The sites in the CA's folder show when 
 before all sites have added the key.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final

@@ -10,8 +10,6 @@ Clients keep those IDs and may bring them to any edge, so a rotation takes these
 A machine has the keys as two files, and a cluster as two entries of the Secret `edge-keys`.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from typing import Final, NamedTuple

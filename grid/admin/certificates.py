@@ -5,8 +5,6 @@
 A site renews its certificate with its own CA, so renewal needs nobody else and cannot name another site.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from ipaddress import ip_address, ip_network
 
@@ -20,7 +18,7 @@ from grid.seal.grant import DESCRIPTION, NO_GRANT, Grant
 from grid.seal.trust import fingerprint
 
 Key = ec.EllipticCurvePrivateKey
-Issuer = tuple[x509.Certificate, Key]
+type Issuer = tuple[x509.Certificate, Key]
 
 _LIFETIME = timedelta(days=3650)
 _CLOCK_SKEW = timedelta(hours=1)

@@ -3,8 +3,6 @@
 `init` is here, because it takes the first site through `request`, `invite` and `join`.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from grid.admin import documents

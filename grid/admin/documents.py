@@ -1,7 +1,5 @@
 """Render the values of the chart `helm/site`, and the Secrets that it mounts."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -17,8 +17,6 @@ SITE/secrets/                its keys, and Secrets for `kubectl apply -f`
 A site without Kubernetes has the files of `grid.admin.host_documents` in place of values.yaml.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path

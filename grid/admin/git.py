@@ -1,7 +1,5 @@
 """Ask git whether a file would end up in a commit."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

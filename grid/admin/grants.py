@@ -1,7 +1,5 @@
 """Record each site's grant (region, zone and labels), so that later invitations repeat it."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

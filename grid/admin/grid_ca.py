@@ -1,7 +1,5 @@
 """Manage the CAs in a grid's folder: read the trust settings, find the signing CA, guide a rotation."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 import yaml

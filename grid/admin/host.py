@@ -1,7 +1,5 @@
 """Write and update the folder of a site without Kubernetes."""
 
-from __future__ import annotations
-
 import sys
 import textwrap
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 This keeps `grid-admin` from reporting success for a change that the operator then refuses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from grid.admin.documents import NAMESPACE

@@ -4,8 +4,6 @@ operator.env, resources/     for `grid-operator --dir`
 edge.yaml, provider.yaml     the gateways' configurations
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 from typing import Any, Final

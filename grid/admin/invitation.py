@@ -7,8 +7,6 @@ After the affinity key has changed, an invitation also has a keyring. The signat
 signed ephemeral key authenticates it instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """`grid-admin request` and `invite`: a site asks, and the grid's CA certifies it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """`grid-admin join`: turn an invitation into the files that a site runs with."""
 
-from __future__ import annotations
-
 import secrets
 from contextlib import suppress
 from datetime import datetime

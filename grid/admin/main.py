@@ -1,7 +1,5 @@
 """Entry point of `grid-admin`. Exit codes: 0 on success, 1 for a fault that it found, 2 for invalid flags."""
 
-from __future__ import annotations
-
 import argparse
 import ipaddress
 import os

@@ -1,7 +1,5 @@
 """Check whether a site has joined the grid or is revoked, and verify its invitation."""
 
-from __future__ import annotations
-
 from cryptography import x509
 
 from grid.admin import host

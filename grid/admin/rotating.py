@@ -1,7 +1,5 @@
 """Update a running grid's trust, a site's certificate, the shared keys or the CA."""
 
-from __future__ import annotations
-
 import shlex
 from contextlib import suppress
 from datetime import datetime

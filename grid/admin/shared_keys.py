@@ -1,7 +1,5 @@
 """The gossip and affinity keys that all sites share, and the record of which ones are current."""
 
-from __future__ import annotations
-
 import secrets
 
 from grid.admin.certificates import Key

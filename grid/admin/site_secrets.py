@@ -1,7 +1,5 @@
 """Change and check the Secrets in a site's folder, which an administrator may have edited or encrypted."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Render the systemd user units of a site without Kubernetes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from grid.admin.documents import HostOptions

@@ -4,8 +4,6 @@ It lies beside the key in use, with `.accepted` after that file's name, so a rot
 Each line is one key in Base64, because a key may be any bytes.
 """
 
-from __future__ import annotations
-
 import base64
 import codecs
 from collections.abc import Iterable

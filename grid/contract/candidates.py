@@ -4,8 +4,6 @@ v1alpha2 requires admission, tier and rank on each candidate. Older formats may 
 decides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 
 from grid.contract import fields
@@ -20,7 +18,7 @@ from grid.contract.overlay import (
 )
 from grid.contract.reasons import OverlayRejected, RejectReason
 
-ReadCandidate = Callable[[fields.Json, int], Candidate]
+type ReadCandidate = Callable[[fields.Json, int], Candidate]
 
 
 def read_candidates(document: fields.Json, read: ReadCandidate) -> tuple[Candidate, ...]:

@@ -1,7 +1,5 @@
 """Canonical JSON (RFC 8785) for content digests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import rfc8785

@@ -8,8 +8,6 @@ fields.
 any separator (model names contain slashes).
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 

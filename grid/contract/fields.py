@@ -3,8 +3,6 @@
 Error details name the field and never include its value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from grid.contract.canonical import MAX_SAFE_INTEGER
@@ -12,7 +10,7 @@ from grid.contract.instants import read_instant
 from grid.contract.overlay import Admission, Credential, Tier, is_identifier
 from grid.contract.reasons import OverlayRejected, RejectReason
 
-Json = Mapping[str, object]
+type Json = Mapping[str, object]
 
 _ADMISSIONS = {state.value: state for state in Admission}
 _TIERS = {tier.value: tier for tier in Tier}

@@ -4,8 +4,6 @@ Grid writes v1alpha2. Gateways may still have 1.0.0 envelopes or flat documents 
 and each format is validated by its own rules only.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from grid.contract import fields

@@ -3,8 +3,6 @@
 `make docs` copies these values to the chart's inference.yaml.
 """
 
-from __future__ import annotations
-
 import re
 
 # People paste the URL of one endpoint as often as the base URL.

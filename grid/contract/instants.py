@@ -1,7 +1,5 @@
 """Convert between RFC 3339 timestamps and Unix seconds."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 

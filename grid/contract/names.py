@@ -1,7 +1,5 @@
 """API versions, ConfigMap names, labels and annotations that overlay consumers depend on."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 

@@ -3,8 +3,6 @@
 See `parse` and `write` for serialisation. Timestamps are Unix seconds.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ and rank of every candidate that differs from it only in those two. A provider's
 more than their names.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import io
 import json

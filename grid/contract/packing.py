@@ -1,7 +1,5 @@
 """Carry bytes inside a JSON document, compressed with zlib (RFC 1950) and encoded as base64."""
 
-from __future__ import annotations
-
 import base64
 import zlib
 

@@ -6,8 +6,6 @@ The operator, overlay-sync and the gateway share this parser, so they accept the
 checked here because it is gateway policy.
 """
 
-from __future__ import annotations
-
 from grid.contract import fields
 from grid.contract.formats import read_envelope, read_flat, read_v1alpha2
 from grid.contract.overlay import CLOCK_SKEW_S, Format, Overlay, Scope

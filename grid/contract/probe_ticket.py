@@ -9,8 +9,6 @@ An edge responds with 204 to a request that has a valid ticket and no model. Tha
 older edges, which ignore the header.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from typing import Final

@@ -3,8 +3,6 @@
 The values are metric labels and status fields, so they are a fixed set without document content.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

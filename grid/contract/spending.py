@@ -1,7 +1,5 @@
 """The prices and caps that an InferenceProvider declares, as gossip and topologies carry them."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from msgspec import Meta, Struct

@@ -6,8 +6,6 @@ during activation, while draining, and after expiry under a hard policy.
 The body does not authenticate the gateway: the operator pins the connection's certificate instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Annotated, Literal

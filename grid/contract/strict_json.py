@@ -3,8 +3,6 @@
 Limits are checked on the raw bytes, so 2 MiB of `[[[[…` is rejected before any list is allocated.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

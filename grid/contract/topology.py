@@ -4,8 +4,6 @@ A topology names no file and holds no secret. The gateway's own configuration sa
 mounted Secrets are.
 """
 
-from __future__ import annotations
-
 import functools
 from bisect import bisect_right
 from itertools import accumulate

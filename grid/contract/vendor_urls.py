@@ -3,8 +3,6 @@
 Such a URL is right only behind a sidecar that adds TLS. A stated port says that this is meant.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

@@ -4,8 +4,6 @@ Each candidate is one line. That line without its score is also the canonical te
 cannot disagree and each candidate is serialised once.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from json.encoder import encode_basestring as quoted

@@ -4,8 +4,6 @@ Like the API server, the models drop unknown fields and reject wrong types. Attr
 snake case. `kubectl explain` shows a field's description, or else the docstring of its model.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 

@@ -1,7 +1,5 @@
 """Build status conditions, keeping `lastTransitionTime` while the status is unchanged."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

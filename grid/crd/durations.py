@@ -1,7 +1,5 @@
 """Parse CRD durations: an integer and a unit, such as `300ms`, `10s`, `5m` or `1h`."""
 
-from __future__ import annotations
-
 import re
 
 DURATION = r"^[1-9][0-9]*(ms|s|m|h)$"

@@ -5,8 +5,6 @@ they can use the store that shares limits, keys and sessions. Each is omitted if
 network. Neither affects `Ready`, because the gateways still route.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from msgspec import UNSET
@@ -19,7 +17,7 @@ LIMITS_APPLIED = "LimitsApplied"
 STORES_REACHABLE = "StoresReachable"
 _SET_PRICES = 'set prices in its quota filter, where "*" covers all other models and 0 is free'
 
-Statuses = Mapping[tuple[str, str], GatewayStatus | None]
+type Statuses = Mapping[tuple[str, str], GatewayStatus | None]
 """The /status responses of gateways, by namespace and name. None means that a status cannot be read."""
 
 

@@ -1,7 +1,5 @@
 """Summarise a gateway's readiness and latest request outcomes for its GridNetwork's status."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import UNSET

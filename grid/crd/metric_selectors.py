@@ -1,7 +1,5 @@
 """Parse a metric name with label matchers, as in `requests{state="waiting", model!="draft"}`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

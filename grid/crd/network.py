@@ -1,7 +1,5 @@
 """The GridNetwork resource: a grid's gateways, routing policy, seeds and keys."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 

@@ -1,7 +1,5 @@
 """A GridNetwork's gateways, and the configuration that the operator renders for them."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """A GridNetwork's policies for admission, scoring and budgets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Literal
 

@@ -1,7 +1,5 @@
 """A GridNetwork's status."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """Track who set each field of a resource: the operator, or a person or tool."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from functools import lru_cache

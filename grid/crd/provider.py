@@ -1,7 +1,5 @@
 """The InferenceProvider resource: a backend's models, endpoint, probes, cost and access policy."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 

@@ -1,7 +1,5 @@
 """Choose the name of the upstream cluster through which gateways reach a provider."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from grid.contract.names import api_cluster, site_cluster

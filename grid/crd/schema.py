@@ -4,8 +4,6 @@ Each model's JSON schema becomes a Kubernetes structural schema: references are 
 nullable and titles are dropped. `rules()` supplies the CEL rules and the docstring the description.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
@@ -19,7 +17,7 @@ from grid.crd.network import GridNetwork
 from grid.crd.provider import InferenceProvider
 from grid.crd.site import GridSite
 
-Json = dict[str, Any]
+type Json = dict[str, Any]
 
 _READY = {
     "name": "Ready",

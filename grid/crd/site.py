@@ -1,7 +1,5 @@
 """The GridSite resource: a site's location, gateway address and pinned certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 

@@ -1,7 +1,5 @@
 """The spend ledger in a GridNetwork's status."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated
 

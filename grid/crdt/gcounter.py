@@ -5,8 +5,6 @@ at LIMIT, so a faulty peer cannot cause an overflow.
 Source: Shapiro et al. 2011, "A comprehensive study of CRDTs", 3.1.1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -5,8 +5,6 @@ commutative, associative and idempotent.
 Source: Shapiro et al. 2011, "A comprehensive study of CRDTs", 3.2.1.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -8,12 +8,10 @@ Source: Bieniusa et al. 2012, "An optimized conflict-free replicated set".
 A restarted writer must not reuse a dot, so `add` takes the highest persisted count as a floor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Mapping
 from dataclasses import dataclass, field
 
-Dot = tuple[str, int]
+type Dot = tuple[str, int]
 """The id of one add operation on an OR-Set: the site that added, and its count of adds, from 1."""
 
 

@@ -5,8 +5,6 @@ order and repetition do not matter. A removed provider leaves a tombstone that o
 over a size limit are dropped in name order, identically at every site.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
@@ -23,7 +21,7 @@ MAX_PROVIDERS = 4096
 MAX_TENANTS = 1024
 """The most tenants' spend counters in one site's replicated state, as in praxis-proxy's Grid."""
 
-ShareKey = tuple[str, str]
+type ShareKey = tuple[str, str]
 """The key of one site's replicated state: (network, origin site)."""
 
 

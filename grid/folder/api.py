@@ -4,8 +4,6 @@ A change to a Grid resource or a ConfigMap is written to disk before readers can
 Secrets and Leases, are kept only in memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections import deque

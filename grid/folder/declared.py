@@ -1,7 +1,5 @@
 """Validate a site's folder, and decide which of its resources are applied and which are refused."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -20,7 +18,7 @@ _MAX_BYTES: Final = 4 << 20
 _SUFFIXES: Final = (".yaml", ".yml", ".json")
 
 # Each file's bytes, or why they cannot be read.
-Contents = Mapping[Path, bytes | str]
+type Contents = Mapping[Path, bytes | str]
 
 
 @dataclass(slots=True)

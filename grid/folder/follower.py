@@ -1,7 +1,5 @@
 """Keep a FolderApi and the mounted Secrets in step with the administrator's files."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from dataclasses import dataclass

@@ -10,8 +10,6 @@ state/                               what the operator writes; it holds keys, an
 usage/                               what the gateways spent; a restore of state/ must not roll it back
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 SETTINGS: Final = "operator.env"

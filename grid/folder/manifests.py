@@ -1,7 +1,5 @@
 """Parse a file of resources as strictly as an API server does with `kubectl apply --validate=strict`."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator
@@ -21,7 +19,7 @@ from grid.seal.chain import authorities
 _MAX_VALUES: Final = 200_000
 _CAPS: Final = ("usdPerDay", "usdPerMonth")
 
-Location = tuple[int | str, ...]
+type Location = tuple[int | str, ...]
 _Name = Annotated[str, Field(pattern=NAME_PATTERN)]
 _Key = Annotated[str, Field(pattern=KEY_PATTERN)]
 

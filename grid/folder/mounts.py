@@ -1,7 +1,5 @@
 """Write Secrets as files for the operator and the gateways, as a kubelet does for pods."""
 
-from __future__ import annotations
-
 import base64
 import shutil
 import tempfile
@@ -15,7 +13,7 @@ from grid.folder.layout import CREDENTIALS, TLS
 from grid.kube.api import GRID_NETWORK, INFERENCE_PROVIDER, SECRET, Document
 
 _CURRENT: Final = "..data"
-Files = Mapping[str, bytes]
+type Files = Mapping[str, bytes]
 
 
 def mount_secrets(root: Path, documents: Collection[Document], namespace: str) -> None:

@@ -1,7 +1,5 @@
 """Represent a resource in a site's folder as the administrator's fields merged with the operator's."""
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 import msgspec

@@ -1,7 +1,5 @@
 """Check the references between a folder's resources, and that the site's essential ones exist."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
@@ -9,7 +7,7 @@ from grid.contract.names import SITE_SECRET
 from grid.folder.objects import ObjectKey
 from grid.kube.api import GRID_NETWORK, GRID_SITE, SECRET, Document, ResourceKind
 
-Documents = Mapping[ObjectKey, Document]
+type Documents = Mapping[ObjectKey, Document]
 
 
 class Reference(NamedTuple):

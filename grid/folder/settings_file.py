@@ -1,7 +1,5 @@
 """Read a site's operator.env."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from grid.folder.layout import SETTINGS, FolderError

@@ -1,7 +1,5 @@
 """The operator's state on disk: one file for each object, replaced atomically. Every function blocks."""
 
-from __future__ import annotations
-
 import fcntl
 import re
 import shutil

@@ -3,8 +3,6 @@
 Objects are plain JSON dicts; `grid.crd` parses them into models.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Protocol

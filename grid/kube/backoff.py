@@ -1,7 +1,5 @@
 """Exponential backoff for API retries: a random delay below a limit that doubles from 1 s to 30 s."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

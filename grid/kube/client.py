@@ -3,8 +3,6 @@
 Objects stay plain dicts, because the generated models cost a second of start-up and tens of megabytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

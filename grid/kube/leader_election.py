@@ -5,8 +5,6 @@ cannot renew steps down before another replica can acquire the Lease.
 Source: client-go's leaderelection package.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Responses to our own writes enter the cache at once, so the next reconcile does 
 events that arrive later are skipped.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Mapping

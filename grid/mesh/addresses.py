@@ -1,7 +1,5 @@
 """Parse `host:port` and `[v6]:port` addresses, and resolve host names with a cache."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket
@@ -19,7 +17,7 @@ NEGATIVE_TTL_S: Final = 2.0
 MAX_DNS_RECORDS: Final = 64
 MAX_CACHED: Final = 256
 
-HostPort = tuple[str, int]
+type HostPort = tuple[str, int]
 
 _PORT = re.compile(r"[0-9]{1,5}")
 _HTTPS = re.compile(r"https://(?P<authority>(\[[^\]/\s]+\]|[^\[\]:/\s]+)(?P<port>:[^/\s]*)?)(?P<path>/\S*)?")

@@ -1,7 +1,5 @@
 """Follow the load balancer address of the Service through which other sites gossip with this one."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

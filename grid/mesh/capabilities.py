@@ -1,7 +1,5 @@
 """Maintain the set of models, tools and agents that a site announces in its gossiped state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

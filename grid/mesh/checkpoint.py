@@ -5,8 +5,6 @@
 Unreadable data is treated as empty. That is safe: a node recovers its counters from its peers' gossip.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

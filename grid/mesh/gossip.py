@@ -6,8 +6,6 @@
 Timestamps are Unix seconds on the local clock. Other sites send only ages.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, fields, replace

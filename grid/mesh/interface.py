@@ -1,7 +1,5 @@
 """The interface between the reconcile loop and the gossip mesh."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Protocol

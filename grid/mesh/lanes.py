@@ -10,8 +10,6 @@ An origin always publishes its full state, so a newer revision replaces the olde
 its counters. Only spend is merged. A rejected payload leaves the previous value in place.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field

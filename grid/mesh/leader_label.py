@@ -3,8 +3,6 @@
 A new leader unlabels other Pods first, so the Service never has two endpoints.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
 from typing import Final

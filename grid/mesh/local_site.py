@@ -1,7 +1,5 @@
 """Read the local site's metadata, gateway address and certificate for gossip."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any

@@ -5,8 +5,6 @@ only for a deleted network. A leader that stops does so silently, and its succes
 member.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -3,8 +3,6 @@
 Network names are labels because they are configured locally. Site names come from peers, so they are not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from statistics import median
 
@@ -32,7 +30,7 @@ OUTCOMES = (
 )
 LANES = tuple(lane.name.lower() for lane in Lane)
 
-Reading = Mapping[tuple[str, ...], float]
+type Reading = Mapping[tuple[str, ...], float]
 
 
 class MeshMetrics:

@@ -1,7 +1,5 @@
 """The providers, members and mesh status that gossip supplies to the reconcile loop."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum
 

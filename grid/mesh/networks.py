@@ -5,8 +5,6 @@
 A failed step is retried on the next pass while running nodes continue.
 """
 
-from __future__ import annotations
-
 import logging
 import random
 from collections.abc import Callable, Mapping

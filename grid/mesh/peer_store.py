@@ -4,8 +4,6 @@ Writes use compare-and-swap. On a conflict between two leaders, the loser retrie
 counter. Revisions are reserved in advance, so a crash never causes reuse and an idle grid rarely writes.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass, field
 from typing import Final

@@ -5,8 +5,6 @@ restrict an unauthenticated client to one slot and 1 MiB for a few seconds. A fr
 counted, and the connection closes without a response.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections import Counter
@@ -27,7 +25,7 @@ MAX_CONNECTIONS: Final = 16
 
 _SIZE = struct.Struct(">I")
 
-FrameHandler = Callable[[bytes], bytes | None]
+type FrameHandler = Callable[[bytes], bytes | None]
 """Maps an encrypted request frame to the response frame, or to None to drop it."""
 
 

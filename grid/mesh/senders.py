@@ -8,8 +8,6 @@ A Pod always uses an unbound socket. Its port belongs to a Service, and a node's
 take peers' datagrams for answers, and keep sending them to a replica that no longer leads.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 

@@ -1,7 +1,5 @@
 """The operator's process-level gossip settings."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

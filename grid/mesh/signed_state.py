@@ -6,8 +6,6 @@ routing. The signature also covers the grid id, origin and revision, so old stat
 new.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Decide what identifies a site: its pinned certificates, or else its network's CA and its name. No I/O."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Iterable, Iterator

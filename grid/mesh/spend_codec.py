@@ -4,8 +4,6 @@ The state's sixth field has the site's all-time cents by tenant. Everything else
 which older operators ignore, relay and include when they verify a signature.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,9 +15,9 @@ from msgspec import msgpack
 from grid.mesh.lanes import Count, Name, Word
 
 ALL_TIME: Final = ""
-SpendKey = tuple[str, str]
+type SpendKey = tuple[str, str]
 """The key of an amount of spend: a period, such as `2026-12-01/monthly` or ALL_TIME, and a tenant."""
-Amounts = Mapping[SpendKey, int]
+type Amounts = Mapping[SpendKey, int]
 _ByPeriod = dict[Word, dict[Name, Count]]
 _ALL_TIME_FIELD: Final = 5
 

@@ -4,8 +4,6 @@ A record is a compact positional array that later versions may extend. It carrie
 and never credentials. Decoding validates names, sizes and numbers.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from dataclasses import replace

@@ -4,8 +4,6 @@ data.key        32 raw bytes; encrypts and decrypts (swimKeyRef.key overrides th
 data.previous   32 raw bytes, optional; only decrypts, during rotation
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ Such a mesh works until a site's state outgrows a datagram. A failed exchange is
 because the protocol itself may not need another for days.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final

@@ -5,8 +5,6 @@ decrypts it. Datagrams go to each address of a name, since nothing tells which o
 drops the copies. `grid.mesh.senders` chooses the socket that they leave from.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import Counter, deque
@@ -47,7 +45,7 @@ It holds the datagrams that arrive during a long reconcile.
 """
 READS_AT_ONCE: Final = 64
 
-Report = Callable[[str, Event], None]
+type Report = Callable[[str, Event], None]
 """A callback that receives a network's name and one of its SWIM events."""
 
 

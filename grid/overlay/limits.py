@@ -1,7 +1,5 @@
 """Fit a gateway's candidates into one ConfigMap, dropping the lowest ranks across all capabilities first."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 

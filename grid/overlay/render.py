@@ -12,8 +12,6 @@ writes. A provider that becomes heavily overloaded is published at once.
 An overlay without candidates is still published, so that the gateway stops using old routes.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields
@@ -41,9 +39,9 @@ from grid.scoring.offer import Offer
 from grid.scoring.rank import Ranking, RankingContext, RankingPolicy, ScoredOffer, rank
 
 Capability = tuple[str, str]
-Offers = Mapping[Capability, Sequence[Offer]]
+type Offers = Mapping[Capability, Sequence[Offer]]
 # Stable ids in the previous overlay's rank order.
-PreviousOrder = tuple[str, ...]
+type PreviousOrder = tuple[str, ...]
 
 _MAX_UNAVAILABLE_BYTES = 32_000
 _FORBIDDEN = frozenset(

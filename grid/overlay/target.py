@@ -1,7 +1,5 @@
 """Input and result types for overlay rendering."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

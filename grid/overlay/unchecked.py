@@ -1,7 +1,5 @@
 """Find the models whose requests should wait for a new server's health checks, rather than be paid for."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from grid.contract.names import INFERENCE_MODEL

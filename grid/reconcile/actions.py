@@ -4,8 +4,6 @@ Actions describe desired state, so they are idempotent and a lost one is produce
 the `verb` values in metrics and logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -103,4 +101,4 @@ class RemoveSite:
     version: str = ""
 
 
-Action = WriteStatus | WriteOverlay | WriteTopology | RemoveOverlay | Emit | WriteSite | RemoveSite
+type Action = WriteStatus | WriteOverlay | WriteTopology | RemoveOverlay | Emit | WriteSite | RemoveSite

@@ -1,7 +1,5 @@
 """The routes of the operator's admin port."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

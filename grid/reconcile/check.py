@@ -1,7 +1,5 @@
 """`grid-operator --check`: judge a folder's resources by the rules of the running operator. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 

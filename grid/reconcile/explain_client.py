@@ -3,8 +3,6 @@
 Only the leader has rankings, so the client finds its Pod through the Lease.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import aiohttp

@@ -4,8 +4,6 @@ A burst of events causes one reconcile of the whole state. The loop also runs on
 staleness and overlay validity depend on time alone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ Exit codes: 0 on success or after a signal, 1 if start-up or `explain` fails, 2 
 or files.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -1,7 +1,5 @@
 """The operator's Prometheus metrics. Labels have fixed values and never contain resource names."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

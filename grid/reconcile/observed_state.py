@@ -4,8 +4,6 @@ Timestamps are Unix seconds on the local clock. Other sites gossip how old their
 were made. The spend stamps of peers and the times in a gateway's status are on the sender's clock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

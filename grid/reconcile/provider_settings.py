@@ -3,8 +3,6 @@
 Credential references are checked for shape only. Probes can use only the mounted Secrets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Read the operator's process settings from environment variables. Policy comes from the CRDs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -16,8 +16,6 @@ existing_only and the hold-down before it gets new sessions. If only load keeps 
 hold-down, it counts as overloaded.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from enum import StrEnum

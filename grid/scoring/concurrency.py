@@ -5,8 +5,6 @@ that follow the estimate never send the traffic that would show a higher one. So
 reaches it without a queue, and it expires.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@
 The first constraint that rejects an offer supplies the reason.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from grid.contract.names import LABEL_ONLY_SITE

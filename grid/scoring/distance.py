@@ -6,8 +6,6 @@ The tier depends on where the gateway is deployed, never on the request. A missi
 near.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from grid.contract.overlay import Tier

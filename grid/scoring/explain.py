@@ -1,7 +1,5 @@
 """Format a ranking as human-readable text for `grid-operator explain`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from grid.contract.overlay import FULL_PERCENT, Admission

@@ -7,8 +7,6 @@ A degraded provider responds with errors; an unavailable one does not respond. T
 selects which, and switching between the two takes another full streak. Providers start as pending.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import StrEnum
 

@@ -12,8 +12,6 @@ root of the running requests. Only large differences matter, because scraped met
 already balances the load by its own request counts.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

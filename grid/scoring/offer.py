@@ -1,7 +1,5 @@
 """The inputs to ranking: one model or tool at a provider (Offer), and a gateway's situation (GatewayView)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -10,8 +10,6 @@ If no provider with a fresh report is open, those that are closed only for overl
 An open paid API is no reason to keep one of the grid's own servers closed, if that is healthy and has room.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -67,7 +65,7 @@ class RejectedOffer(NamedTuple):
 
 # The sort key, then the offer; a plain tuple because a reconcile builds 50,000. Stable ids are unique, so
 # offers are never compared. Both orders have admission first and the negated score third.
-Row = tuple[int, int, float, int, str, Offer]
+type Row = tuple[int, int, float, int, str, Offer]
 
 
 @dataclass(frozen=True, slots=True)

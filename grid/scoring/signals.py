@@ -6,8 +6,6 @@ A missing signal scores a neutral 0.5. Only locality depends on the gateway, so 
 per provider.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

@@ -10,8 +10,6 @@ Nonces are 96 random bits, so a key may encrypt 2**32 messages (collision chance
 8.3). That is seven weeks at 1,000 messages per second.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

@@ -3,8 +3,6 @@
 Name constraints are enforced, so a site can hold a CA of its own that issues only its name.
 """
 
-from __future__ import annotations
-
 import functools
 from dataclasses import dataclass
 from typing import Final

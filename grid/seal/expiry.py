@@ -1,7 +1,5 @@
 """Find when a site's certificate and its CA expire, and when to warn of that. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

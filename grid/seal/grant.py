@@ -5,8 +5,6 @@ subject of the certificate that the grid's CA signed, because an alternative nam
 certificate's name constraints. The site can issue certificates below that one, but they do not count.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import parse_qsl, urlencode

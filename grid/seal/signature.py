@@ -1,7 +1,5 @@
 """Sign and verify with a site certificate's key: ECDSA, RSA-PSS or EdDSA."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any

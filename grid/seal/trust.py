@@ -4,8 +4,6 @@ Two pins are allowed, so that a certificate can be rotated without a gap. PEM th
 is rejected before parsing.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

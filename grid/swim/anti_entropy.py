@@ -6,8 +6,6 @@ dead members      occasionally contact one, or an unknown seed, to heal a partit
 digest mismatch   push/pull periodically, and sooner once gossip is idle or a payload is missing
 """
 
-from __future__ import annotations
-
 from grid.swim.messages import Message, MessageKind, StartPushPull
 from grid.swim.rejoin import RejoinSchedule
 from grid.swim.sampling import RandomSource, jitter, sample

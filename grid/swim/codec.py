@@ -11,8 +11,6 @@ states, lanes, flags and bytes after an address are skipped. Only a new version 
 other versions are dropped.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from functools import lru_cache

@@ -6,8 +6,6 @@ and sizes, so the value sent is always current.
 Sources: SWIM 2002, 4.1, and memberlist's TransmitLimitedQueue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from dataclasses import dataclass
 

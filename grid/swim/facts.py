@@ -9,8 +9,6 @@ origin notices and publishes a higher revision.
 Each node adds to a fact's age with its own clock, so clocks are never compared across sites.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Each protocol period pings one member. After the timeout, k others get a ping-re
 the end of the period, the member becomes suspect.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from grid.swim.messages import Message, MessageKind

@@ -7,8 +7,6 @@ incarnation, to refute a suspicion (SWIM 2002, 4.2). Unlike in the paper, it can
 and departed members remain as tombstones, so that old updates cannot revive them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import IntEnum

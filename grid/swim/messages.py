@@ -1,7 +1,5 @@
 """SWIM wire messages, membership events, and the I/O requests that a node returns to its transport."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 
@@ -180,7 +178,7 @@ class NameConflict:
     address: str
 
 
-Event = (
+type Event = (
     MemberUp
     | MemberSuspect
     | MemberAlive
@@ -199,4 +197,4 @@ class Notify:
     event: Event
 
 
-Output = SendTo | WakeAt | StartPushPull | Notify
+type Output = SendTo | WakeAt | StartPushPull | Notify

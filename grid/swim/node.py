@@ -5,8 +5,6 @@ requests and events. Time and randomness are injected, so runs are reproducible.
 address come from its authenticated message, not from the packet's source.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 

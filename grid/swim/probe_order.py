@@ -3,8 +3,6 @@
 New members are inserted at a random position. No member waits more than two passes.
 """
 
-from __future__ import annotations
-
 from grid.swim.members import Member, MembershipList
 from grid.swim.sampling import RandomSource, shuffled
 

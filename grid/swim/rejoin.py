@@ -4,8 +4,6 @@ The targets are seeds, dead members and persisted peers. Jitter avoids a storm w
 together, and the backoff cap lets a long-isolated node rejoin within about a minute.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from grid.swim.sampling import RandomSource, jitter, sample

@@ -1,7 +1,5 @@
 """Random sampling from an injected generator, so that seeded runs are reproducible."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -4,8 +4,6 @@ A message to a suspect or dead member starts with that update, so the member can
 2018, Buddy System).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

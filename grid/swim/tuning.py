@@ -3,8 +3,6 @@
 Most timeouts derive from the probe interval, so one setting adapts a simulation, a lab or a global grid.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import Final

@@ -5,8 +5,6 @@ would override this node's own is refuted with a higher incarnation. A suspect t
 deadline is declared dead.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from math import inf

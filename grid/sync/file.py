@@ -1,7 +1,5 @@
 """Read the overlay file with a size limit, and replace it atomically."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 from pathlib import Path

@@ -4,8 +4,6 @@ It exits with 0 after a signal or a successful `--once`, with 1 if it cannot sta
 and with 2 for invalid flags.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import logging

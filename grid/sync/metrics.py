@@ -1,7 +1,5 @@
 """Metrics, readiness and /status for overlay-sync."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from grid.contract.instants import write_instant
@@ -9,7 +7,7 @@ from grid.contract.reasons import RejectReason
 from grid.sync.state import SyncOutcome, SyncState
 from grid.telemetry.metrics import Label, Metrics
 
-Read = Callable[[], SyncState]
+type Read = Callable[[], SyncState]
 
 
 class SyncMetrics:

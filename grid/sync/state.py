@@ -4,8 +4,6 @@ Documents must pass the same `parse` as in the gateway. The last one written is 
 rollbacks and file drift.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import StrEnum
 

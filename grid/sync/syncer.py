@@ -3,8 +3,6 @@
 A lock serialises the writes. Validation is in `state`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Keep a file in sync with a topology ConfigMap. An invalid or deleted one leaves the last good file."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -5,8 +5,6 @@ addresses, because they also expose /drain and /config. A Pod's own address may 
 are on the large clouds. A listener there is `confined`: other hosts get only the probes and /metrics.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import ssl

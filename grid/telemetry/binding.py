@@ -1,7 +1,5 @@
 """The addresses on which admin endpoints may listen."""
 
-from __future__ import annotations
-
 import ipaddress
 
 

@@ -3,8 +3,6 @@
 Otherwise a stuck log driver or a full pipe would block the event loop, and with it Lease renewal.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import os

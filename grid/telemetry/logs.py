@@ -5,8 +5,6 @@ listed under `dropped`, so prompts, tokens and tenant ids cannot leak by acciden
 type and stack frames, because their messages may quote input.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

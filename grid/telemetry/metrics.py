@@ -6,8 +6,6 @@ because only the event loop's thread writes.
 Each Label lists its allowed values and maps the rest to `other`, so clients cannot inflate cardinality.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -22,7 +20,7 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 # Latency buckets in seconds. Inference responses take from 5 ms (errors) to minutes.
 SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0)
 
-Reading = Callable[[], Mapping[tuple[str, ...], float]]
+type Reading = Callable[[], Mapping[tuple[str, ...], float]]
 
 
 @dataclass(slots=True)

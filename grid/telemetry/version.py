@@ -1,7 +1,5 @@
 """The package version for `--version`."""
 
-from __future__ import annotations
-
 from importlib import metadata
 
 

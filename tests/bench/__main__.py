@@ -4,8 +4,6 @@ Each `tests/bench/NAME.py` has a `main() -> None` that compares its targets with
 results, method and goal. A missed goal is not a failure, because machines differ.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 from pathlib import Path

@@ -7,8 +7,6 @@ It starts an engine of its own, so run it as root after `make real-tools`:
 The three programs take turns, and each ratio is the median of the rounds' ratios.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import statistics

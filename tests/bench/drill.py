@@ -7,8 +7,6 @@ It starts an engine of its own, so run it as root after `make real-tools`. It ta
 Each command gets a project that Compose has just started, and must find the application's bug.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -18,8 +18,6 @@ Needs two cores, nginx and wrk. EDGE_BENCH_ROUNDS (4) and EDGE_BENCH_S (2) set t
 and EDGE_BENCH_LITELLM, and for EDGE_BENCH_PYTHON and EDGE_BENCH_COMPILED, which select the gateway builds.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import resource

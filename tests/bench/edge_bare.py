@@ -6,8 +6,6 @@ It runs as a script, possibly against another build of the project, so it import
 no sibling modules.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

@@ -5,8 +5,6 @@ headers and a 4 KB prompt, gets 300 events in vLLM's format, a usage event and [
 event before the next step begins, so a proxy reads and writes each event alone however busy the machine is.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Configurations for `tests.bench.edge`: backends, the full filter chain, other proxies and wrk."""
 
-from __future__ import annotations
-
 NGINX = """
 daemon off; worker_processes 1; pid {folder}/{name}.pid; error_log {folder}/{name}.log;
 events {{ worker_connections 16384; }}

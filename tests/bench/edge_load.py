@@ -4,8 +4,6 @@ Each target has its own wrk, which is paused outside its turn. Turns are short, 
 same machine noise and no pooled connection expires: new TLS handshakes would cost more than the requests.
 """
 
-from __future__ import annotations
-
 import math
 import signal
 import subprocess

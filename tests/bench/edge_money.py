@@ -5,8 +5,6 @@ turns, and a result is the median of the rounds' ratios. 0.7.0 runs interpreted,
 `EDGE_BENCH_SETUPS` selects set-ups, such as `alone,store`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -9,8 +9,6 @@ The URL controls the backend: `/sse?chunks=20&gap=10` sends 20 events, 10 ms apa
 send time in nanoseconds, from a clock that all processes share.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

@@ -8,8 +8,6 @@ EDGE_BENCH_PYTHON is the gateway's interpreter (default: this one). EDGE_BENCH_C
 with a second build of the project, which is then the one that is compared with the goals.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -4,8 +4,6 @@ Both gateways are real processes with a key and a budget. They get the same load
 result is the median of the rounds' ratios. It includes their background work, but not the store's own CPU.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,8 +4,6 @@ The configuration is grid-edge's own file. Only its ports, its worker count and 
 change; the limiters still run. A variant adds a token quota where grid-fleet has its own.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import json

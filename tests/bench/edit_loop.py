@@ -7,8 +7,6 @@ Each Forge runs `up --watch` on a lab of its own, and an edit concerns one pod o
 runs from writing the file until the pod's NodePort answers with the new text. No edit is left out as a warm-up.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import subprocess

@@ -7,8 +7,6 @@ supervisor, which relays them. nginx answers from memory, so real servers see sm
 turns, and each ratio is the median of the rounds' ratios. The goal for a new connection is 6x.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ Each version runs from its own source tree against its own grid-edge lab on the 
 taken round by round, so drift in the machine's speed cancels out.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import statistics

@@ -1,7 +1,5 @@
 """CPU time of `up` for 100 and 1,000 steps on the embedded runtime. The goal is at most 12x for 10x."""
 
-from __future__ import annotations
-
 import json
 import os
 import statistics

@@ -6,8 +6,6 @@ and then with gossip. Last, all gateways die at once. The API is an embedded clu
     python -m tests.bench.grid_idle --sites 1000 --no-release
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import base64

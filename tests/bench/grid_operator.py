@@ -6,8 +6,6 @@ file. The API is an embedded cluster in a subprocess, and the operator uses the 
 to parse each as YAML.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -4,8 +4,6 @@ A thousand real nodes would need more cores than the operator under test. These 
 what it would hear from them: each site's signed state every 10 s, repeated to match a real mesh's datagram rate.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -3,8 +3,6 @@
 python -m tests.bench.grid_refresh SITES
 """
 
-from __future__ import annotations
-
 import sys
 
 from grid.mesh.gossip import REFRESH_S

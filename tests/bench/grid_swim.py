@@ -8,8 +8,6 @@ Protocol time is simulated at one round per second, so only CPU time depends on 
 arguments, this also redraws docs/architecture/mesh-convergence.svg.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import sys

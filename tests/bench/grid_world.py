@@ -4,8 +4,6 @@ The slowest rounds include a full garbage collection. As in the operator, object
 excluded from collection.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import gc
 import random

@@ -10,8 +10,6 @@ LAB_LOOP_METALLB names a folder with MetalLB's manifest, as `metallb.yaml`, and 
 Without it the tests' stand-in runs, which is lighter.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The linearizability checker on seeded histories of one key, and how its time grows with their length."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 

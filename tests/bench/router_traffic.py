@@ -1,7 +1,5 @@
 """The workloads and servers of `tests.edge.routing.balancing.prefill_scenes`, over HTTP and in real time."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -6,8 +6,6 @@ The first run installs smg and vllm-router from PyPI. In a round of about three 
 requests and four simulated servers of its own. A policy that is far behind on a row's first seed runs no further seeds.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

@@ -1,7 +1,5 @@
 """Plot join and failure detection times and their bounds by cluster size, as a standalone SVG."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

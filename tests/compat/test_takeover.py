@@ -1,7 +1,5 @@
 """A lab that a release brought up survives an in-place upgrade of the checkout."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Break each guarantee of the fleet in turn and verify that the matching check fails."""
 
-from __future__ import annotations
-
 import re
 import threading
 import time

@@ -1,7 +1,5 @@
 """Every scenario passes on the embedded runtime, and `down` leaves nothing behind."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

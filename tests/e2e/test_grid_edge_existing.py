@@ -1,7 +1,5 @@
 """The grid-edge lab fails over on KIND clusters that were made by hand, and `down` leaves them running."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

@@ -3,8 +3,6 @@
 As with Docker Desktop, the host has no route to the lab network and no Linux-only calls.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """One embedded grid-fleet lab passes its scenarios and a short soak, and fills the dashboard."""
 
-from __future__ import annotations
-
 import functools
 import json
 import math

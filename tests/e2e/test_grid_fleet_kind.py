@@ -1,7 +1,5 @@
 """The grid-fleet lab passes its scenarios on Docker and KIND, from a host with no route to the lab."""
 
-from __future__ import annotations
-
 import pytest
 
 from e2e.catalog import FLEET_SCENARIOS

@@ -1,7 +1,5 @@
 """The grid-e2e command: argument errors, exit codes and the report directory."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

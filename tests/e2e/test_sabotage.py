@@ -1,7 +1,5 @@
 """Break each guarantee of the lab in turn and verify that the matching check fails."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import threading

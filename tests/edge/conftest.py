@@ -1,7 +1,5 @@
 """Fixtures shared by the gateway tests."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Each attempt starts from the clean request: a real gateway, TLS backends and sequences of failures."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import random

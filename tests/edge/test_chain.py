@@ -1,7 +1,5 @@
 """The chain runs filters in order, stops at the first answer, fails closed, and always runs the end phase."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

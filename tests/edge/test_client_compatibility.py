@@ -1,7 +1,5 @@
 """Request and response forms that real clients and providers use."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

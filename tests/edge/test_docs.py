@@ -1,7 +1,5 @@
 """The documented configuration loads, and every option is documented."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The `praxis-edge` command: validate, dump, serve, reload and drain."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """Overlay hot reload detects file replacement and keeps the last good overlay."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

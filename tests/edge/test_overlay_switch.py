@@ -1,7 +1,5 @@
 """An overlay update moves new requests from A to B without a restart; an invalid one does not."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from datetime import UTC, datetime

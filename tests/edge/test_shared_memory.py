@@ -1,7 +1,5 @@
 """Shared tables and the token buckets on them. One process plays each worker in turn."""
 
-from __future__ import annotations
-
 import math
 import os
 import random

@@ -1,7 +1,5 @@
 """SNI selection, certificate verification, reload and peer identity."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """One list entry adds a region or an edge to grid-edge, and the released labs keep their clusters."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """grid-fleet stays a superset of grid-edge, and its alert rules pass promtool."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """Keep test labs out of the developer's own lab registry and locks."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Forge's code, messages and explain pages contain no Grid-specific terms."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

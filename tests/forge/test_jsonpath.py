@@ -1,7 +1,5 @@
 """kubectl's JSONPath dialect: matches, missing fields and syntax errors."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import Any

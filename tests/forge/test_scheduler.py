@@ -1,7 +1,5 @@
 """The scheduler: ordering, parallelism, readiness gates, failure propagation, cancellation and timings."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterable

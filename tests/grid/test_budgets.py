@@ -1,7 +1,5 @@
 """Spend at two sites' gateways meets one budget, through real operators, overlay-syncs and gateways."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

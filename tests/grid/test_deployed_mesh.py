@@ -1,7 +1,5 @@
 """Three clusters deployed from `grid/deploy` form a mesh and survive a leader handover."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 from collections.abc import Iterator

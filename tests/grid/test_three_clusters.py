@@ -1,7 +1,5 @@
 """A provider in one cluster reaches another cluster's overlay through gossip."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

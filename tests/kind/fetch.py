@@ -7,8 +7,6 @@ Nothing installed on the machine changes. apt runs with private state on the mac
 signatures as usual. Single binaries are moved into place by rename, so concurrent runs are safe.
 """
 
-from __future__ import annotations
-
 import atexit
 import functools
 import os

@@ -1,7 +1,5 @@
 """Run labs on real KIND: the `kind` fixture, and the two edits that a forge.yaml needs without a registry."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Boot a lab without a load balancer on the test node, and look inside its nodes."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 import yaml

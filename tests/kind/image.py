@@ -5,8 +5,6 @@ The node has no systemd. Kubernetes' own images are all one small layer that lin
 which containerd mounts into every container.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """The manifest of the MetalLB stand-in. MetalLB itself is in neither Debian nor conda-forge."""
 
-from __future__ import annotations
-
 import base64
 import tempfile
 from pathlib import Path

@@ -3,8 +3,6 @@
 The tests have no route out, so `python -m tests.kind.official` saves the images and the manifest beforehand.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import subprocess

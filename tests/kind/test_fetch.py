@@ -1,7 +1,5 @@
 """Unavailable kind or kubectl binaries are reported, and cached ones need no download."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -4,8 +4,6 @@ It reads each request in full (the gateway always sends Content-Length) and pass
 callback, which may write, wait, reset or hang.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

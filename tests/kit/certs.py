@@ -1,7 +1,5 @@
 """Test CAs and leaf certificates, as files and SSL contexts."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

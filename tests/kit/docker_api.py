@@ -1,7 +1,5 @@
 """An Engine with raw access to Docker's HTTP API, so that tests set up and verify independently of Forge."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import httpx

@@ -6,8 +6,6 @@ It leaves iptables, forwarding and docker0 alone, and cleans up after killed run
 tests are skipped; under `make test-real` they fail. Mark tests that use it `docker`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

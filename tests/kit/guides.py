@@ -1,7 +1,5 @@
 """Read and run the code blocks of the documentation."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import textwrap

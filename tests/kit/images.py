@@ -4,8 +4,6 @@
 world-readable, so that any container user can run them.
 """
 
-from __future__ import annotations
-
 import gzip
 import io
 import os

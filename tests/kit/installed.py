@@ -1,7 +1,5 @@
 """Install the built wheel for an unprivileged user, and run scripts as that user in an empty folder."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -3,8 +3,6 @@
 The digest is computed last, so a test that breaks one field breaks nothing else.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterable

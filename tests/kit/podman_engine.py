@@ -1,7 +1,5 @@
 """A rootful Podman with private storage, networks and configuration. Mark tests that use it `docker`."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import resource

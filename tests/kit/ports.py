@@ -1,7 +1,5 @@
 """Ports that no other test and no `bind(0)` can take in the meantime."""
 
-from __future__ import annotations
-
 import atexit
 import itertools
 import random

@@ -1,7 +1,5 @@
 """The base image and build context for building the project's image offline."""
 
-from __future__ import annotations
-
 import importlib
 import shutil
 import sysconfig

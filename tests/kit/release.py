@@ -1,7 +1,5 @@
 """The source trees of the releases, taken from git, for compatibility tests and benchmarks."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

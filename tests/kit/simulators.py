@@ -1,7 +1,5 @@
 """A real simulator in this process, on free ports of loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Build topology documents for tests."""
 
-from __future__ import annotations
-
 import json
 
 from grid.contract.digest import stable_id

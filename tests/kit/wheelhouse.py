@@ -1,7 +1,5 @@
 """Repack the installed dependencies as wheels, so that the image builds without a package index."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import zipfile

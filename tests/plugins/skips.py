@@ -4,8 +4,6 @@ A skip is unavoidable if its reason starts with "this machine". Tests name the p
 `@pytest.mark.needs("kubectl")` or `require("kubectl")`, and the outside corpus with `@pytest.mark.corpus`.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections import Counter

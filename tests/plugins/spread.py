@@ -3,8 +3,6 @@
 pytest-xdist orders modules by their number of tests. The slowest have few, so they would run last, beside idle workers.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Real etcd, kube-apiserver and kube-controller-manager on loopback. There is no node, so pods stay Pending."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A real llama.cpp server with a small chat model."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The guest has no network device. It reads this machine's files, and keeps what i
 `python -m tests.real.stock_kernel` installs qemu and caches the kernel.
 """
 
-from __future__ import annotations
-
 import lzma
 import os
 import shlex

@@ -1,7 +1,5 @@
 """The Helm charts: bad values are refused, and their objects fit together."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

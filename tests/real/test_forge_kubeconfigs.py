@@ -1,7 +1,5 @@
 """On a real API server, Forge authenticates as the same user as kubectl for each form of kubeconfig."""
 
-from __future__ import annotations
-
 import base64
 import json
 import select

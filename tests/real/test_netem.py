@@ -1,7 +1,5 @@
 """The commands that Forge runs in KIND nodes delay, drop and throttle as declared, on Debian's kernel."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

@@ -4,8 +4,6 @@
 machine's sh, bash, ip, tc and busybox.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Check what the lab publishes by reading its resources. No address is dialed."""
 
-from __future__ import annotations
-
 from e2e.lab.grid_lab import EAST, EU, US, WEST
 from e2e.lab.kube import CORE
 from e2e.runner.scenario import CheckFailed, Evidence, ScenarioContext, StepSkipped

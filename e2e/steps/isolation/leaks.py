@@ -1,7 +1,5 @@
 """Search the lab's logs, configuration and status pages for its secrets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from e2e.lab.fleet import EDGES

@@ -6,8 +6,6 @@ the outsider, has no privileges: those two ports tell it whether policies are en
 gateway and the model server.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 

@@ -1,14 +1,12 @@
 """Decide from Kubernetes objects and probe results whether a pod is isolated."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from e2e.lab.kube import Object
 from e2e.runner.scenario import CheckFailed, Evidence, StepSkipped
 from e2e.steps.rejections import is_tls_rejection
 
-ProbeResults = Mapping[str, str]
+type ProbeResults = Mapping[str, str]
 """The result of each connection attempt of a probe pod, by name.
 
 A result is "connected", an HTTP status code, or an error message.

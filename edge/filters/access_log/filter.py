@@ -5,8 +5,6 @@ fields cached, because a JSON encoder costs as much as three other filters. Fiel
 allow-list.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

@@ -5,8 +5,6 @@ attacker cannot steer the digest, and the cache of valid headers is hashed with 
 any comparison.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import math

@@ -3,8 +3,6 @@
 That list is a file of its own, so that it outlasts a key file that is copied or restored over this one.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Options of the `api_key_auth` filter."""
 
-from __future__ import annotations
-
 import math
 import re
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Reject oversized request bodies with 413: at once by Content-Length, otherwise while reading."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

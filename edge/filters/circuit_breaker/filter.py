@@ -7,8 +7,6 @@ A static route has one circuit for its cluster. A request that is routed by mode
 because a cluster can be a whole site, whose models fail independently.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

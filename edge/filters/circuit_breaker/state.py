@@ -6,8 +6,6 @@
 While the circuit is open, only the probe's outcome counts; requests admitted earlier are ignored.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 

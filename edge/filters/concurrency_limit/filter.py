@@ -3,8 +3,6 @@
 A request holds its slot from its head until it ends for any reason, or is written off.
 """
 
-from __future__ import annotations
-
 import sys
 from dataclasses import dataclass, field
 from typing import ClassVar, Final

@@ -3,8 +3,6 @@
 Place it before authentication, since a preflight carries no key.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from edge.chain import Exchange, Reply, Response, Traits

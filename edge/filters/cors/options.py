@@ -1,7 +1,5 @@
 """Options of the `cors` filter."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field

@@ -5,8 +5,6 @@ credential lists the cluster, or the default applies. Secrets are read when the 
 never appear in a repr or log.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, field

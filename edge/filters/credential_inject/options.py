@@ -1,7 +1,5 @@
 """Options of the `credential_inject` filter."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from pydantic import Field, model_validator

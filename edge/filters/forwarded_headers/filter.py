@@ -4,8 +4,6 @@ For a request from a trusted proxy, the client address is the last X-Forwarded-F
 proxy, or the first entry if all are trusted. The client could have forged any entry before that one.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar, Final
 

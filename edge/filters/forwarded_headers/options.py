@@ -1,7 +1,5 @@
 """Options of the `forwarded_headers` filter."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from edge.config.networks import Cidr

@@ -3,8 +3,6 @@
 A request that has nowhere else to go keeps waiting, because its server may still thaw.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from edge.chain import Chain, Exchange

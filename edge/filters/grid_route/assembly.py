@@ -1,7 +1,5 @@
 """Build the state that `grid_route` routes with, from its options, at the start and at each reload."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Route one request under `spread: least_request`, with load counting, spillover and queueing."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from functools import partial
 from typing import Final

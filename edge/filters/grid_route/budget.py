@@ -3,8 +3,6 @@
 `edge.money.prices.free_routes` decides which candidates are free.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from edge.chain import Chain, Exchange, Response, refuse

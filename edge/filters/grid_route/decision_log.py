@@ -4,8 +4,6 @@ Per-candidate fields are cached with the snapshot, and the overlay contract boun
 no tenant, session, address or credential.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 `grid.contract.probe_ticket` describes the ticket.
 """
 
-from __future__ import annotations
-
 from edge.chain import Exchange, Response, refuse
 from edge.filters.grid_route.balanced import start_failover
 from edge.filters.grid_route.options import AffinityOptions

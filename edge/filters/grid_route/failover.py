@@ -3,8 +3,6 @@
 A request fails over only if the previous server did not receive it, refused it, or repeated a known error.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

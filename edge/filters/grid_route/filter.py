@@ -5,8 +5,6 @@
 never during a request.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 from functools import partial

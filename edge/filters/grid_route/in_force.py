@@ -1,7 +1,5 @@
 """Move an unsent request to the current configuration, and recheck its client's identity."""
 
-from __future__ import annotations
-
 from edge.chain import Chain, Exchange, Response, Step, recheck, refuse
 from edge.exchange import Hooks
 from edge.filters.grid_route.state import RoutingState

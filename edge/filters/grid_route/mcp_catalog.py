@@ -1,7 +1,5 @@
 """A cache of MCP tool definitions and protocol versions, fetched from the tools' servers on demand."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -20,7 +18,7 @@ _RETRY_S = 5.0
 _TIMEOUT_S = 5.0
 _FORGET_S = 3600.0
 
-Ask = Callable[[Candidate], Awaitable[Listing]]
+type Ask = Callable[[Candidate], Awaitable[Listing]]
 
 
 @dataclass(slots=True)

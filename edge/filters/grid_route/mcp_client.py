@@ -1,7 +1,5 @@
 """Ask an MCP server for its protocol version and its tools, as a client without capabilities."""
 
-from __future__ import annotations
-
 import json
 import random
 from contextlib import AbstractAsyncContextManager, suppress

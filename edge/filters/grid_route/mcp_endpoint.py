@@ -3,8 +3,6 @@
 Tool definitions are passed on as the upstream servers give them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """OpenAI-style responses for `GET /v1/models` and `/v1/models/NAME`. They reveal no topology."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Options of the `grid_route` filter. Files and cluster names are checked when the filter is built."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Annotated, Literal
 

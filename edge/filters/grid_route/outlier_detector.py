@@ -1,7 +1,5 @@
 """Passive health checking: report each attempt's outcome to the health registry, and probe suspects."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Send one health probe. A probe to a paid server must fit under the spending caps, and is billed."""
 
-from __future__ import annotations
-
 from edge.chain import WAIT, Exchange, Response
 from edge.filters.grid_route.probe_request import lacks_limit
 from edge.wire.connector import Connector

@@ -3,8 +3,6 @@
 The probe passes through the same forwarding filters as a client's request.
 """
 
-from __future__ import annotations
-
 import json
 import uuid
 from collections.abc import Callable

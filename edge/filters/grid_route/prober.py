@@ -5,8 +5,6 @@ the probe follow: one without input, and one without `max_tokens`. A healthy ser
 least refuses it with a different error.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from dataclasses import replace

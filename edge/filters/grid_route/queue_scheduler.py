@@ -1,7 +1,5 @@
 """Retry the routing of queued requests on a timer, and sooner when a request of this process ends."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

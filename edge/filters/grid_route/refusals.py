@@ -1,7 +1,5 @@
 """Build the error response for a request that routing found no candidate for."""
 
-from __future__ import annotations
-
 from edge.chain import WAIT, Exchange, Response, refuse
 from edge.routing.decision import Reason
 

@@ -4,8 +4,6 @@ Only the API's own ID fields change. Metadata and output come from the client, w
 an arbitrary ID issued to it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ The gateway's own IDs do not ensure that: a provider's ID can be sent as it is, 
 IDs is public. `edge.server.owner_keeper` writes and reads the lasting records, so this does no I/O.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable
 from enum import Enum, auto
@@ -33,7 +31,7 @@ class Record(NamedTuple):
     tenant: bytes
 
 
-Question = tuple[Record, Callable[[Ownership], None]]
+type Question = tuple[Record, Callable[[Ownership], None]]
 
 
 def record_of(response_id: str, tenant: str) -> Record:

@@ -1,7 +1,5 @@
 """Tell a client which site and server answered, if `route_headers` is set."""
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 from edge.chain import Exchange, Reply

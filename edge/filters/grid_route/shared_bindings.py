@@ -8,8 +8,6 @@ Without the feed, an edge that had served a session would send it back to the pr
 sees only affinity keys and stable IDs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """Load grid_route's inputs at build time: the overlay file, static candidates and affinity secrets."""
 
-from __future__ import annotations
-
 import math
 import os
 import secrets

@@ -1,7 +1,5 @@
 """State shared by all requests of one grid_route filter."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 

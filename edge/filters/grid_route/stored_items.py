@@ -1,7 +1,5 @@
 """Replace the gateway's item IDs in a Responses API request's `input` with the providers' own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final

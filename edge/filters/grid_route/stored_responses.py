@@ -1,7 +1,5 @@
 """Send Responses API requests that name a stored response or item to the provider that holds it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field

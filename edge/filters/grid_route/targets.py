@@ -1,7 +1,5 @@
 """Per-candidate forwarding data and routing decisions, cached for the life of a snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final

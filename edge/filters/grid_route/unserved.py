@@ -1,7 +1,5 @@
 """Recognise error responses that show that a server did not run a request, so that it can fail over."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

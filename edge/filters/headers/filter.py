@@ -1,7 +1,5 @@
 """Add, set and remove request and response headers."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

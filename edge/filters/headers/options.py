@@ -1,7 +1,5 @@
 """Options of the `headers` filter."""
 
-from __future__ import annotations
-
 from pydantic import Field, model_validator
 
 from edge.config.headers import HeaderField, HeaderName

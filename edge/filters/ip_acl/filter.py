@@ -1,7 +1,5 @@
 """Allow or deny requests by client address. An unparsable address is denied."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Options of the `ip_acl` filter."""
 
-from __future__ import annotations
-
 from pydantic import Field, model_validator
 
 from edge.config.networks import Cidr

@@ -5,8 +5,6 @@ must be one string of bounded size. Duplicate keys are rejected, escaped or not,
 which wins (RFC 8259, 4). So is a key that a lenient parser would take for the field, such as `Model`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import zlib

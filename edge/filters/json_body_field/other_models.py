@@ -3,8 +3,6 @@
 Examples are OpenRouter's `models` and LiteLLM's `fallbacks`.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Map a bearer JWT to a tenant, and strip the token from the request."""
 
-from __future__ import annotations
-
 import json
 import logging
 import re

@@ -3,8 +3,6 @@
 The fetching itself is in `edge.server.jwks_refresh`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math
@@ -20,8 +18,8 @@ _MAX_WAITERS = 1024
 _MAX_KEYS = 100
 _PRIVATE = frozenset(("d", "p", "q", "dp", "dq", "qi", "oth"))
 
-Jwk = dict[str, Any]
-Waiter = Callable[[bool | None], None]
+type Jwk = dict[str, Any]
+type Waiter = Callable[[bool | None], None]
 """The callback of a request that waits for signing keys. It is called once.
 
 Its argument is True if the keys were fetched by a fetch that began after the request started waiting, False

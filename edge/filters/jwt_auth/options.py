@@ -1,7 +1,5 @@
 """Options of the `jwt_auth` filter."""
 
-from __future__ import annotations
-
 from edge.config.jwt import Jwt
 
 

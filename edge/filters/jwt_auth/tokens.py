@@ -1,7 +1,5 @@
 """Verify a token with PyJWT and find its tenant, or say why it is refused."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Resolve the routed cluster name to its upstream cluster. The pool picks the endpoint at send time."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Options of the `load_balancer` filter."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from edge.config.clusters import Cluster as ClusterOptions

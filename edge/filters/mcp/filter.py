@@ -1,7 +1,5 @@
 """Parse a JSON-RPC message sent to the MCP endpoint (Streamable HTTP), for authorization and routing."""
 
-from __future__ import annotations
-
 from typing import ClassVar, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Read the request fields that determine token use, and add or remove `stream_options.include_usage`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec
@@ -19,7 +17,7 @@ _MAX_COUNT: Final = 10**9
 _MAX_SETTING_BYTES: Final = 32
 _MAX_COMMAS: Final = 500_000
 
-Decoded = tuple[dict[str, object], bool]
+type Decoded = tuple[dict[str, object], bool]
 """A request's decoded top-level JSON members, and whether all of them were decoded."""
 
 

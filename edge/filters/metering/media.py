@@ -1,7 +1,5 @@
 """Estimate the billable units of speech, transcription and image requests, if the API reports none."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Final

@@ -9,8 +9,6 @@ breaks off is charged only for what arrived. The exception is an API with `read_
 bills a whole answer even if the client leaves before it begins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -6,8 +6,6 @@ request's full size, and no per-request fee counts twice. If the API reports a c
 normally used instead.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from typing import Final

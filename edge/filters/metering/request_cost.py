@@ -4,8 +4,6 @@ A JSON field counts only where the API acts on it: at the top level, as a tool's
 message. The same name in a tool's schema, in its arguments or in text changes nothing.
 """
 
-from __future__ import annotations
-
 import io
 import wave
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Remove a stream's usage event if the gateway asked for it and the client did not."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

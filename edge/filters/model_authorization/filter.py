@@ -5,8 +5,6 @@ listing, passes with `allowed_models` set. A body whose model was not extracted 
 including a backend's default, so it needs the pattern `*`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ TLS has already verified the CA chain. The certificate must also match every fie
 peer.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 

@@ -1,7 +1,5 @@
 """The client certificates that the `peer_identity_trust` filter admits."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field, model_validator

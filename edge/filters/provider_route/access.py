@@ -1,7 +1,5 @@
 """Decide which sites may call a backend whose provider has an `accessPolicy`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from edge.filters.context import GeneratedRouting

@@ -9,8 +9,6 @@ A request may state a concurrency limit in `x-ai-routing-ceiling`. It gets 429 i
 many requests in flight from all edges together.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

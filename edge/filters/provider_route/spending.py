@@ -1,7 +1,5 @@
 """Keep a provider gateway from serving a backend whose declared cap it does not enforce."""
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

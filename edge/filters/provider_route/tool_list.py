@@ -3,8 +3,6 @@
 An edge then learns nothing of undeclared tools, and can tell which candidates share the server.
 """
 
-from __future__ import annotations
-
 import json
 
 from edge.routing.mcp_response import ResponseReader, listed_tools

@@ -7,8 +7,6 @@ refused gets back all that it was charged. One that costs nothing, such as a mod
 nor counted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """The quota limits of a tenant, and the requests and tokens that it has used in the current window."""
 
-from __future__ import annotations
-
 from typing import Final
 
 UNLIMITED: Final = 10**18

@@ -16,8 +16,6 @@ reports the total that it last read (`seen`) and its own part of it (`claimed`).
 claims, is stored as the share of a made-up writer called `lost`.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import deque
 from collections.abc import Callable
@@ -81,7 +79,7 @@ redis.call('EXPIRE', KEYS[1], ARGV[2])
 return others
 """
 
-_Sent = tuple[Usage, int, int, tuple[int, int], list[Waiter]]
+type _Sent = tuple[Usage, int, int, tuple[int, int], list[Waiter]]
 """One tenant's entry in a batch for the store.
 
 It has the Usage, the unsynced requests and tokens, the settled requests and tokens, and the waiters.

@@ -1,7 +1,5 @@
 """Share quota counts between one gateway's worker processes in memory, when there is no Redis store."""
 
-from __future__ import annotations
-
 from edge.filters.quota.state import MAX_TENANTS, Usage
 from edge.shared_memory import SharedMemory
 

@@ -5,8 +5,6 @@ are evicted to make room. If there is still no room, requests that need a new bu
 active buckets would let an attacker reset their own limit.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The client's own ID is kept if it is valid and `trust_client` is on.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Options of the `request_id` filter."""
 
-from __future__ import annotations
-
 from edge.config.headers import HeaderName
 from edge.config.strict import StrictModel
 

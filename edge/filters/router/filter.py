@@ -4,8 +4,6 @@ Exact paths beat prefixes, longer prefixes beat shorter ones, and more constrain
 normalised first, and prefixes match whole segments.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import ClassVar, Final

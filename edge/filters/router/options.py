@@ -1,7 +1,5 @@
 """Options of the `router` filter."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field, field_validator, model_validator

@@ -1,7 +1,5 @@
 """Return the configured response to every request."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

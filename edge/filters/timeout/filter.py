@@ -3,8 +3,6 @@
 The body is bounded separately, by the cluster's `read_timeout_ms` and `total_timeout_ms`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Options of the `timeout` filter."""
 
-from __future__ import annotations
-
 from edge.config.strict import StrictModel
 from edge.config.values import Millis
 

@@ -1,7 +1,5 @@
 """Name and describe a request's span by OpenTelemetry's conventions for HTTP, generative AI and MCP."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from edge.chain import Exchange

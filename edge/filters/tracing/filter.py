@@ -4,8 +4,6 @@ A span has no client address, body, query, tenant or session, and no headers bes
 request ID. `edge.server.span_export` sends the queue to the collector.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Callable

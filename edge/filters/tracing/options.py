@@ -1,7 +1,5 @@
 """Options of the `tracing` filter."""
 
-from __future__ import annotations
-
 from typing import Annotated
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """Rewrite the path, headers, parameters and model name for the chosen cluster, once per attempt."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from edge.chain import Exchange, Response, Traits, refuse

@@ -3,8 +3,6 @@
 An output token limit is sent under the name that the request's API uses.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

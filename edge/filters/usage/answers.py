@@ -1,7 +1,5 @@
 """Build the responses about spending: errors for a used-up cap or budget, and a tenant's spend report."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ A provider gateway gets the prices and caps of its backends, and an edge the pri
 covers all models of a backend, so it becomes the cap of an account. A gateway's own options come first.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -20,7 +18,7 @@ from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Tariff, upstream_name
 from grid.contract.spending import BackendSpending, Prices
 from grid.contract.topology import Upstream
 
-Tariffs = dict[tuple[str, str], Tariff]
+type Tariffs = dict[tuple[str, str], Tariff]
 
 
 def declared_tariffs(

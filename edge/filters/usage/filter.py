@@ -10,8 +10,6 @@ An ended request is priced once: by its upstream's tariff, or else by a quota's 
 amount goes to the usage file, and so to `spend_path`, and to the counter that Grid's budgets read.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial

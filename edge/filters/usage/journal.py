@@ -1,7 +1,5 @@
 """Buffer usage records and spending reservations in memory until the next save to the usage file."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Options of the `usage` filter."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 

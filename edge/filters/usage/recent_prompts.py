@@ -5,8 +5,6 @@ So the gateway remembers checksums of each tenant's latest prompts at APIs whose
 opening that a stopped request shares with one of them is taken to have been cached.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import OrderedDict, deque
 from collections.abc import Mapping
@@ -16,7 +14,7 @@ import msgspec
 
 from edge.money.prices.tariffs import Payee
 
-Blocks = tuple[int, ...]
+type Blocks = tuple[int, ...]
 """The checksums of a prompt's consecutive blocks."""
 
 _PROMPT_MEMBERS: Final = ("tools", "instructions", "messages", "input")  # in the order that a model reads

@@ -3,8 +3,6 @@
 OpenAI reports it only in JSON. So the gateway asks for JSON, and hands the client the text in it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from edge.chain import Reply, Request

@@ -9,8 +9,6 @@ estimates. A remembered refusal affects only requests with the same top-level fi
 example, refuses `stream_options` only together with `data_sources`.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ media, tiers or searches. A charge that cannot be recomputed from them is change
 A correction is one transaction, so a gateway may be running meanwhile. It blocks, and raises UsageFileError.
 """
 
-from __future__ import annotations
-
 import calendar
 import secrets
 import time
@@ -43,8 +41,8 @@ _ROWS: Final = """
     FROM usage WHERE day = ? AND model = ?
 """
 
-Charges = dict[ChargeKey, Charge]
-Rule = Callable[[Charges], Charges]
+type Charges = dict[ChargeKey, Charge]
+type Rule = Callable[[Charges], Charges]
 """A correction rule: takes a day's charges, and returns only those that it could correct."""
 
 

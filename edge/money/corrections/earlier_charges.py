@@ -10,8 +10,6 @@ served on that day, the larger breakdown of a key counts.
 Every function blocks, and runs within the caller's transaction.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import TYPE_CHECKING, Final
 

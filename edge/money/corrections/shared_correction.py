@@ -8,8 +8,6 @@ The charges come from the per-key usage breakdowns. Spend that has none, because
 is called the *rest*: the daily totals minus the breakdowns. Functions that take a database block.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ the API has reported beats both. The answer is None if the evidence settles noth
 route as paid, but no report may say that it is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 
 from edge.money.prices.model_prices import ModelPrices, last_prices

@@ -1,7 +1,5 @@
 """The per-model prices of a `quota` filter, which apply where an upstream has no prices of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from edge.config.spending import Price

@@ -6,8 +6,6 @@ of a millisecond, so reservations and running requests use the plain rates of `P
 A missing price is never taken for 0. A `Cost` says whether it covers all that was used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import copy
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Each paid upstream's price and caps, and the name under which its spend is kept."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple
@@ -52,7 +50,7 @@ class Payer:
     name: str
 
 
-Scope = Payee | Payer
+type Scope = Payee | Payer
 """The upstream, tenant or account whose spend a cap limits."""
 
 

@@ -8,8 +8,6 @@ The totals of tokens come from `edge.money.tokens.token_usage` alone. An extract
 consist of.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -20,10 +18,10 @@ import msgspec
 from edge.config.params import TIER_PARAMS
 from edge.config.vendors import Listing
 
-Units = dict[str, float]
+type Units = dict[str, float]
 """Usage counts by `genai-prices` unit name, such as `input_tokens` or `web_searches`."""
 
-Tier = dict[str, str]
+type Tier = dict[str, str]
 """The fields that choose among a model's prices, such as `{"service_tier": "flex"}`."""
 
 TOOL_CALLS: Final = {

@@ -3,8 +3,6 @@
 These tables stand beside `usage`, which has the totals. Every function that takes a database blocks.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final, NamedTuple

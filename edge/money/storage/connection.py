@@ -6,8 +6,6 @@ the folder needs the log's two files to exist, so a gateway leaves them behind, 
 Everything here blocks, and raises UsageFileError. No connection may cross a fork.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import threading

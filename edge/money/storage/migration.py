@@ -6,8 +6,6 @@ get the basis `share`. A table marks the file as migrated: `user_version` stays,
 refuses any other, and may share the file during a restart.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:

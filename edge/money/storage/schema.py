@@ -13,8 +13,6 @@ A paid request reads `sums`, so that its check does not slow down with more tena
 that table, so it stays right when another program writes to the file.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from edge.money.storage import migration

@@ -3,8 +3,6 @@
 Every function blocks, and raises UsageFileError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from operator import attrgetter
@@ -138,7 +136,7 @@ class Amounts:
         self.unpriced_requests += sign * other.unpriced_requests
 
 
-Spent = dict[tuple[str, str], float]
+type Spent = dict[tuple[str, str], float]
 """USD by day and model."""
 
 

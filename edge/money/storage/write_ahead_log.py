@@ -8,8 +8,6 @@ that was taken while the log existed can have a matching number, and is recogniz
 Every function blocks.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import struct

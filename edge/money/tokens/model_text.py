@@ -3,8 +3,6 @@
 Media is recognised by its place in a message, never by how it looks, so text cannot pass for an image.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from edge.money.tokens.usage_fields import Event

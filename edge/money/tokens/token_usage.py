@@ -4,8 +4,6 @@ The body is read as the provider sent it, by its structure: a JSON object, or th
 stream. Pieces are collected and read in batches, so that relaying one costs an append.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from edge.money.tokens.model_text import (
@@ -34,7 +32,7 @@ from edge.money.tokens.usage_scanner import UsageScanner
 from edge.wire.chunks import chunk_payloads
 from edge.wire.handler import BodyObserver
 
-Tokens = tuple[int, int]
+type Tokens = tuple[int, int]
 """(prompt, completion) token counts. Embeddings have 0 completion tokens."""
 
 USAGE_HINT: Final = b"_tokens"

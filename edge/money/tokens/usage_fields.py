@@ -3,8 +3,6 @@
 This module is separate from `token_usage`, because mypyc cannot compile a Struct.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Annotated, Final
 

@@ -3,8 +3,6 @@
 Only strings and brackets are followed, so memory is constant and nesting has no limit.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -3,8 +3,6 @@
 A server that seems to have none still gets some repeated prompts by chance, and so can prove otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -12,8 +12,6 @@ after its open ones, as overflow.
 *Cheapest* is about time, not money: it is the candidate that should start to answer first.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Final

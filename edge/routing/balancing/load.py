@@ -3,8 +3,6 @@
 Grid's figures are seconds old, and these are current. Times are monotonic seconds.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """The load of a request's candidates: which have room, and how busy each is."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ A server prefills oldest first. A stream's first event shows that its prompt and
 request that is not streamed gives no such sign, so it is taken to be done when its time has passed.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from edge.routing.balancing.server_profile import Prefill, ServerProfile

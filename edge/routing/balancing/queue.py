@@ -4,8 +4,6 @@ A flow is one tenant's requests for one model. The flows take turns. A flow whos
 half of its time admits nobody, so under lasting overload most refusals come at once, not at the deadline.
 """
 
-from __future__ import annotations
-
 from bisect import insort
 from collections import Counter
 from collections.abc import Hashable

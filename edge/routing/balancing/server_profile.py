@@ -1,7 +1,5 @@
 """Learn from finished requests how a backend counts tokens, how fast it prefills, and whether it caches."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

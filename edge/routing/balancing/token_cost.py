@@ -6,8 +6,6 @@
 The last term decides for short prompts, which wait for a slot rather than for a prefill.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ failure, we pay only once a probe or another tenant confirms it, or when neither
 leads to paying only if the operator lets it spill.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from edge.routing.eligibility import open_to_new, resident
@@ -16,7 +14,7 @@ from edge.routing.select import RouteQuery, SelectionPolicy, has_own
 from edge.routing.snapshot import Route
 from grid.contract.overlay import Candidate
 
-StableIds = tuple[str, ...]
+type StableIds = tuple[str, ...]
 """A set of a route's candidates, as stable IDs. `+` joins two sets."""
 
 

@@ -11,8 +11,6 @@ If a vendor uses a wording that is not known here, a closed account is still not
 403 or lasting 429s. A 400 with an unknown wording looks like a client's mistake, and a probe decides.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

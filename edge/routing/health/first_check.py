@@ -1,7 +1,5 @@
 """Decide whether a request waits for a new server's first health checks, instead of going to a paid API."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The `ServerHealth` of every server that this process has used, by cluster name or stable ID."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ It records the results that the health registry gets, and by model the 5xx respo
 itself, such as at a spending cap. Those count against each candidate of the model. Times are Unix seconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

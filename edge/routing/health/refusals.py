@@ -3,8 +3,6 @@
 `edge.routing.health.server_health` draws the conclusions. Times are monotonic seconds.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Final

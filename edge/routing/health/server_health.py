@@ -21,8 +21,6 @@ A server that is not serving is avoided for a while. Then a probe or one request
 changes these rules only where no probe is possible. Times are monotonic seconds.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from enum import StrEnum

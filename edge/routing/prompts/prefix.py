@@ -4,8 +4,6 @@ Two prompts thus share keys for their common prefix. Blocks grow with their offs
 megabyte has about 60 and a match is known to within an eighth. Only the hashes leave this module.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Final
 

@@ -5,8 +5,6 @@ older copies too would, in time, put every block everywhere. The tables hold onl
 generations, and drops the older when the newer is full.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

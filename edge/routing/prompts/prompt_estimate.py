@@ -4,8 +4,6 @@ The home is the server to which every edge hashes the prompt's shortest prefix t
 prefer it find each other's cached prompts without talking.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from edge.routing.prompts.prefix import Prompt

@@ -4,8 +4,6 @@ Cache marks, Claude Code's billing line and the JSON's layout make no difference
 are left out. This is separate from `prefix.py`, because mypyc cannot compile a msgspec Struct.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Final
 

@@ -9,8 +9,6 @@ The secret stops clients from predicting placement. Tenant and session leave thi
 vectors are in tests/golden/affinity.json.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Sequence

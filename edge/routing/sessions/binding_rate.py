@@ -5,8 +5,6 @@ by a hash of the tenant's name, and are evicted once they have refilled. While t
 bucket, a new tenant's requests are still routed, but get no binding.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from dataclasses import dataclass, field
 

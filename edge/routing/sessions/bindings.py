@@ -9,8 +9,6 @@ sessions.
 The table survives reloads, so limits are passed with each call. Times are monotonic seconds.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -6,8 +6,6 @@ removed. An ID therefore also carries *marks*: short hashes of its provider, and
 servers at that time. They tell a server that has moved from one that was there all along.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final

@@ -10,8 +10,6 @@ An item's ID keeps its own kind, as in "msg_g1_", and has "item" as further asso
 5297) is deterministic, so a response has the same ID in every event and at every edge.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Format a history as the JSON that Jepsen's tools read. No I/O."""
 
-from __future__ import annotations
-
 import heapq
 import json
 import math

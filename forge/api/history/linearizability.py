@@ -10,8 +10,6 @@ only when it must be, at its end, after any of the others that are open then. Th
 So a history of reads and writes whose values all differ needs almost no backtracking.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections import Counter, defaultdict
@@ -22,6 +20,7 @@ from typing import Final
 
 from forge.api.history.operations import CompareAndSet, Finding, Read, Write, comparable, unsent_reason
 from forge.api.observations import Request
+from forge.frozen import Frozen
 
 BUDGET: Final = 10_000_000
 """The default limit on search steps, which takes some seconds to use up.
@@ -48,8 +47,7 @@ class _Budget:
             raise _OutOfBudget
 
 
-@dataclass(frozen=True, slots=True)
-class _Operation:
+class _Operation(Frozen):
     """One call on a register, as the search for a linearization sees it.
 
     Each distinct value of the register has a number, and the initial value's is 0.
@@ -177,7 +175,7 @@ def _stale_reads(operations: Sequence[_Operation]) -> list[Request]:
     return stale
 
 
-_Node = tuple[int, int, int]
+type _Node = tuple[int, int, int]
 """One state of the linearizability search, as (position, placed operations, register value).
 
 The position is an index into the operations, sorted by their ends. The second number is a bit set of the open

@@ -1,7 +1,5 @@
 """Check that every acknowledged write was found. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence

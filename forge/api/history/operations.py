@@ -1,18 +1,15 @@
 """The Read, Write and CompareAndSet inputs of a consistency test, and a check's `Finding`. No I/O."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Hashable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from random import Random
 from typing import Any, Literal
 
 from forge.api.observations import Request
+from forge.frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class Read:
+class Read(Frozen):
     """A read operation, as a traffic's input.
 
     The traffic's function returns the key's value, or None if it has none.
@@ -21,16 +18,14 @@ class Read:
     key: Hashable
 
 
-@dataclass(frozen=True, slots=True)
-class Write:
+class Write(Frozen):
     """A write operation, as a traffic's input. The traffic's function sets the key to the value."""
 
     key: Hashable
     value: Any
 
 
-@dataclass(frozen=True, slots=True)
-class CompareAndSet:
+class CompareAndSet(Frozen):
     """A compare-and-set operation, as a traffic's input.
 
     The traffic's function sets the key to *value* if the key holds *expected*, and otherwise returns False.
@@ -41,8 +36,7 @@ class CompareAndSet:
     value: Any
 
 
-@dataclass(frozen=True, slots=True)
-class Finding:
+class Finding(Frozen):
     """The result of checking a history. It is truthy only if the verdict is `holds`.
 
     Attributes:

@@ -1,14 +1,12 @@
 """Draw requests, values and faults as an SVG timeline. All text is escaped."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from html import escape
 from itertools import pairwise
 
 from forge.api.observations import FAILED_WAIT, NOTE, WAIT, TimelineEvent
+from forge.frozen import Frozen
 
 PAGE_STYLE = """
 :root{color-scheme:light dark;--ok:#15803d;--bad:#dc2626;--dim:#6b7280;--line:#d1d5db;--card:#f9fafb}
@@ -37,11 +35,10 @@ _CHARACTER = 6  # a generous average width
 _COLORS = ("#2563eb", "#0891b2", "#d97706", "#7c3aed", "#15803d")
 _FAILED = "#dc2626"
 
-_Axis = Callable[[float], float]
+type _Axis = Callable[[float], float]
 
 
-@dataclass(frozen=True, slots=True)
-class TimelineRow:
+class TimelineRow(Frozen):
     """One labelled row of the timeline that `draw_timeline` draws.
 
     Attributes:

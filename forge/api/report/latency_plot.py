@@ -1,13 +1,11 @@
 """Draw each request's latency on a log scale, with faults as bands, as SVG. All text is escaped."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from html import escape
 
 from forge.api.observations import CRASH, FAILED_WAIT, FaultSpan, Request, TimelineEvent
+from forge.frozen import Frozen
 
 PLOT_STYLE = """
 .plot{--fine:#2563eb;--unsure:#b45309;--band:#7c3aed}
@@ -32,8 +30,7 @@ The shapes differ, so that reading the plot does not depend on colour.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Series:
+class Series(Frozen):
     """The requests of one traffic, as plotted.
 
     *marks* maps the start time of a request that a checker found wrong to a label such as `lost` or `stale`.
@@ -44,8 +41,7 @@ class Series:
     marks: Mapping[float, str]
 
 
-@dataclass(frozen=True, slots=True)
-class _Scale:
+class _Scale(Frozen):
     """Maps Unix times to the plot's x coordinates. A time outside the range is drawn at the border."""
 
     start: float

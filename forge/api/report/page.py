@@ -1,7 +1,5 @@
 """Render a test's timeline as one HTML page that loads nothing else."""
 
-from __future__ import annotations
-
 import math
 import re
 import time
@@ -20,7 +18,7 @@ _FAILURE_LINES = 45
 _VARYING = re.compile(r"[0-9a-f-]{8,}|\d+")
 """Matches the parts that vary between repeats of one error: ports, counts, addresses and ids."""
 
-_Cell = str | int | float
+type _Cell = str | int | float
 
 
 def render_page(

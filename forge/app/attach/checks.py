@@ -4,8 +4,6 @@ An ordinary lab is brought up at that point. Forge starts nothing in an attachme
 command that the user can run.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection
 

@@ -1,7 +1,5 @@
 """The `attach` and `detach` commands."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -4,8 +4,6 @@ A fault records the container that it hit, and that container's start time. A re
 container's successor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Keep the record of an attached Compose project or kind cluster up to date with what runs there."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import time

@@ -1,7 +1,5 @@
 """Restart containers of an attached Compose project, which a sweep or a drill does only with permission."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from ipaddress import ip_address
 

@@ -1,7 +1,5 @@
 """End the faults of an attached Compose project, which Compose may have changed meanwhile."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Collection, Mapping

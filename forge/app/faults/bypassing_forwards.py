@@ -3,8 +3,6 @@
 A forward enters the pod's network namespace directly, so the node's rules never see its connections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from forge.app.faults.entrances import Endpoint, OwnConnections

@@ -1,10 +1,7 @@
 """Observe who calls whom in a running lab. This does not take the lab's lock."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
 
 from forge.app.adapters import namespaces
 from forge.app.faults.pod_calls import PodCallWatch
@@ -12,13 +9,13 @@ from forge.app.faults.pod_network import network_of
 from forge.app.lab import LocatedLab, require_running
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.plan.faults.calls import CallSnapshot, combined
 from forge.plan.faults.links import topology
 from forge.plan.interfaces.calls import CallWatch
 
 
-@dataclass(frozen=True, slots=True)
-class _LabWatch:
+class _LabWatch(Frozen):
     """The watches of a lab's services and of its clusters, and why other clusters have none."""
 
     parts: Sequence[CallWatch]

@@ -3,8 +3,6 @@
 These checks do not take the lab's lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from forge.app.faults.bypassing_forwards import spared_forward

@@ -1,7 +1,5 @@
 """End one recorded fault, as an action of `up` or of `fault restore`."""
 
-from __future__ import annotations
-
 from forge.app.journal import Journal
 from forge.app.reconcile.link_sync import LinkSync
 from forge.plan.interfaces.resource_kind import ApplyContext

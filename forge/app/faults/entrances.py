@@ -5,12 +5,11 @@ Only a fault with the peer `host` affects such connections.
 The kernel's socket table shows it for any client. A closed connection stays there for a minute.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from ipaddress import ip_address
 
+from forge.frozen import Frozen
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.network.listeners import Listener
@@ -20,21 +19,19 @@ from forge.spec.model import EnvironmentSpec
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK
 
-Endpoint = tuple[str, int]
-_Entrance = Callable[[Endpoint], bool]
+type Endpoint = tuple[str, int]
+type _Entrance = Callable[[Endpoint], bool]
 _NODE_PORTS = range(30_000, 32_768)
 
 
-@dataclass(frozen=True, slots=True)
-class SocketTable:
+class SocketTable(Frozen):
     """This machine's connections, each as its local and its remote end."""
 
     open: frozenset[tuple[Endpoint, Endpoint]]
     closed: frozenset[tuple[Endpoint, Endpoint]]
 
 
-@dataclass(frozen=True, slots=True)
-class OwnConnections:
+class OwnConnections(Frozen):
     """The network connections that programs on this machine have had during a fault.
 
     Attributes:

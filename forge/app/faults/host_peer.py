@@ -3,8 +3,6 @@
 With it, a fault can act on a test's own client.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Sequence
 

@@ -3,8 +3,6 @@
 Each fault is recorded in the lab's state before it is injected.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext

@@ -1,10 +1,7 @@
 """The interface that each kind of fault implements. The implementations are in `kinds`."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import ClassVar
 
 from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions
@@ -13,15 +10,15 @@ from forge.app.faults.view import LabView
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab
 from forge.app.reconcile.link_sync import LinkSync
+from forge.frozen import Frozen
 from forge.plan.faults.records import Fault, FaultMode, TargetType
 from forge.plan.interfaces.resource_kind import ApplyContext
 
-Injection = tuple[Fault, Callable[[Fault], None]]
+type Injection = tuple[Fault, Callable[[Fault], None]]
 """A fault to record, and the action that injects it once it is recorded."""
 
 
-@dataclass(frozen=True, slots=True)
-class FaultRequest:
+class FaultRequest(Frozen):
     """The targets and settings that the user has given to one `fault` command.
 
     Attributes:
@@ -36,8 +33,7 @@ class FaultRequest:
     whole_disk: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class RestoreContext:
+class RestoreContext(Frozen):
     """The journal, links and adapters with which a kind of fault is undone.
 
     Attributes:

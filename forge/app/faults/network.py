@@ -1,20 +1,18 @@
 """Build and validate the network faults `partition`, `delay`, `loss` and `refuse` from their options."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge.app.faults.targets import FaultContext
 from forge.errors import UsageError
+from forge.frozen import Frozen
 from forge.plan.faults.links import short_name
 from forge.plan.faults.records import HOST, Direction, Fault, FaultMode, Traffic
 from forge.plan.resources import Driver
 from forge.plan.values import Key
 
 
-@dataclass(frozen=True, slots=True)
-class TrafficOptions:
+class TrafficOptions(Frozen):
     """The user's options for a network fault: which traffic it affects, and by how much.
 
     Attributes:

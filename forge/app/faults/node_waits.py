@@ -1,7 +1,5 @@
 """Wait for a node and its pods to come back after a fault."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Inject, check and end `stop`, `kill`, `pause` and `partition` on a worker node of a kind cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Observe who calls the workloads of a kind cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from forge.app.faults.pod_network import place_of, with_addresses

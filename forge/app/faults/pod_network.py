@@ -1,7 +1,5 @@
 """Inject, check and end `partition`, `loss` and `refuse` between the pods of one kind cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial

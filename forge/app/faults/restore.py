@@ -5,8 +5,6 @@ dependencies. After an edit, if the file does not load, or in an attachment, the
 recorded state alone.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection
 from contextlib import suppress

@@ -1,13 +1,12 @@
 """Find the service, cluster or workload that a fault targets, and check that it can be injected there."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge.app.journal import Journal
 from forge.app.systems.base import OWN_LAB, System
 from forge.errors import UsageError
+from forge.frozen import Frozen
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults.records import (
     POD,
@@ -26,8 +25,7 @@ from forge.spec.compose.project import lab_name
 from forge.state.model import State
 
 
-@dataclass(frozen=True, slots=True)
-class FaultContext:
+class FaultContext(Frozen):
     """The journal and adapters that a fault command uses while it holds the lock."""
 
     journal: Journal

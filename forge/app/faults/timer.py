@@ -8,8 +8,6 @@ The timer only waits, and a new process restores the faults. If Forge is upgrade
 the timer has loaded would not fit those that a restore loads.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

@@ -1,7 +1,5 @@
 """A lazily read view of a lab, for the checks of active faults."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property

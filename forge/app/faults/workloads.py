@@ -11,8 +11,6 @@ so a kill depends on the cluster's driver:
     existing  delete the pods with the shortest grace period; an attached kind cluster counts as kind
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

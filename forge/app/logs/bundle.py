@@ -4,8 +4,6 @@ A broken part is listed in problems.txt and the rest is still exported. Logs are
 that they may contain cannot be read.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress

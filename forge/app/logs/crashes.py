@@ -3,12 +3,10 @@
 A readiness wait may let a program retry for a minute, and the user should see the crash before that.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 from forge.app.lab import LocatedLab
@@ -19,6 +17,7 @@ from forge.app.masker import Masker
 from forge.app.readiness.services import LOG_LINES
 from forge.app.secrets import all_secrets
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object
@@ -26,8 +25,7 @@ from forge.spec.redaction.private_keys import SEARCHED_LINES, last_lines
 from forge.stack.pods.pod_containers import PodContainer, containers_of, is_selected, workload_of
 
 
-@dataclass(frozen=True, slots=True)
-class Crash:
+class Crash(Frozen):
     """One exit of a service or container, to be shown with its log.
 
     Attributes:

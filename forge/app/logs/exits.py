@@ -3,15 +3,13 @@
 `logs --follow` prints a line for each exit, because the log would otherwise just fall silent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from forge.app import lab as labs
 from forge.app.lab import LocatedLab
 from forge.app.live_services import LiveServices, observe_services
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.readiness.exits import exits
 from forge.plan.runtimes import traits_of
@@ -22,8 +20,7 @@ _ENGINE_POLL_S = 2.0
 """The seconds between polls for service exits on Docker or Podman, where each poll runs the CLI twice."""
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceExit:
+class ServiceExit(Frozen):
     """The end of one run of a service.
 
     Attributes:

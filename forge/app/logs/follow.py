@@ -1,14 +1,11 @@
 """`logs` and `service logs`: merge the logs of a lab's services and of the pods in all its clusters."""
 
-from __future__ import annotations
-
 import heapq
 import queue
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
 from operator import attrgetter
@@ -21,6 +18,7 @@ from forge.app.logs.exits import ExitWatch
 from forge.app.logs.pod_logs import MAX_FAILURES, ContainerFollower, stream_stored
 from forge.app.logs.pods import POLL_S, running_clusters, start_thread, states, watch_pods
 from forge.errors import ForgeError, UsageError
+from forge.frozen import Frozen
 from forge.host.system.descriptors import allow_descriptors
 from forge.notes import WarningNote
 from forge.plan.interfaces.host import LogLine
@@ -44,11 +42,10 @@ _BUFFERED_LINES = 1000
 _SERVICE_POLL_S = 0.3
 _DESCRIPTORS_PER_LOG = 12
 
-Emit = Callable[[LogLine], None]
+type Emit = Callable[[LogLine], None]
 
 
-@dataclass(frozen=True, slots=True)
-class LogRequest:
+class LogRequest(Frozen):
     """Which logs to read, and how much of them.
 
     Attributes:

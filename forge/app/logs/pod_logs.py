@@ -1,7 +1,5 @@
 """Read a container's log, and follow it across restarts without repeating a line."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from threading import Event

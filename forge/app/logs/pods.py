@@ -1,7 +1,5 @@
 """List and watch the pods of all of a lab's clusters, including clusters that start later."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
@@ -18,7 +16,7 @@ from forge.state.model import State
 
 POLL_S = 1.0
 
-PodCallback = Callable[[Kube, str, Object, bool], None]
+type PodCallback = Callable[[Kube, str, Object, bool], None]
 """A callback that receives a cluster's client and name, a pod, and whether the pod was deleted."""
 
 

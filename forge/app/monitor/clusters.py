@@ -4,11 +4,9 @@ The cluster's Secrets are read for masking after the text that may quote them, s
 missed. In an `existing` cluster, only the lab's namespaces are read.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
@@ -20,6 +18,7 @@ from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
 from forge.app.readiness.single_look import Look, faults_ended_at, last_restore_at
 from forge.app.secrets import add_cluster_secrets, add_pod_values
 from forge.app.workloads import unless_refused
+from forge.frozen import Frozen
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -61,8 +60,7 @@ _SECRETS_EVERY_S = 60.0
 _PREVIOUS = " (previous run)"
 
 
-@dataclass(frozen=True, slots=True)
-class Workload:
+class Workload(Frozen):
     """The health of one Kubernetes workload, as the monitor has read it.
 
     `ref` has no UID, and secrets in `reason` are not masked yet.

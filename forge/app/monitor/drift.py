@@ -1,16 +1,14 @@
 """Read a lab's drift and dependencies. This renders every step, so it is the monitor's most costly read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import closing
-from dataclasses import dataclass
 
 from forge.app.adapters import Adapters
 from forge.app.lab import LocatedLab
 from forge.app.monitor.clusters import KINDS
 from forge.app.run_options import RunOptions
 from forge.app.status import status
+from forge.frozen import Frozen
 from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
@@ -19,12 +17,11 @@ from forge.plan.values import Desired, Key, Phase
 from forge.stack.objects.drift import observe_objects
 from forge.state.model import State
 
-Edit = tuple[str, ObjectRef, Key, bool]
+type Edit = tuple[str, ObjectRef, Key, bool]
 """A workload that was changed outside Forge: its cluster, ref and step, and whether it was deleted."""
 
 
-@dataclass(frozen=True, slots=True)
-class Drift:
+class Drift(Frozen):
     """How the running lab differs from forge.yaml.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Cache a lab's parsed forge.yaml, state and activity log, and parse each again when it changes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Read a lab's port forwards for the web page, and judge them as `status` does."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from forge.app.status import probe_forwards

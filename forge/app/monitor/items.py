@@ -3,16 +3,15 @@
 This module does no I/O, and secrets in its texts are not masked yet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge.app.monitor.clusters import Workload, recorded_workloads
 from forge.app.monitor.drift import Drift, item_of
 from forge.app.monitor.polled_value import Result
 from forge.app.monitor.services import LiveService
 from forge.app.monitor.views import Item, ItemHealth, Run
+from forge.frozen import Frozen
 from forge.plan.faults.records import POD, FaultMode, FaultTarget, TargetType
 from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.objects import ObjectRef
@@ -27,8 +26,7 @@ Verdict = tuple[ItemHealth, str, str]
 _MAY_RUN = (ItemHealth.HEALTHY, ItemHealth.STARTING, ItemHealth.UNKNOWN)
 
 
-@dataclass(frozen=True, slots=True)
-class LabObservations:
+class LabObservations(Frozen):
     """Everything that the monitor has read about a lab, from which it makes the items of a snapshot.
 
     Attributes:

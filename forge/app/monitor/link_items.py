@@ -3,8 +3,6 @@
 There is one for each pair with a link from forge.yaml or a network fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from forge.app.monitor.items import LabObservations

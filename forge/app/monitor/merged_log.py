@@ -1,7 +1,5 @@
 """Merge the logs of services and pods into the single log that the lab's web page shows."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 

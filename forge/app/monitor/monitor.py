@@ -8,8 +8,6 @@
 A read starts only when a method of the monitor is called.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping

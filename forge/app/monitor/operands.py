@@ -3,8 +3,6 @@
 `status` checks these objects too, but the monitor does not find them by listing workloads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 

@@ -4,14 +4,12 @@ Each value has its own thread, so a cluster that does not answer delays nothing 
 grows with its duration, so a large lab or a busy machine is read less often.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 
 _PAUSE_PER_SECOND_READ = 30
 _REST_PER_SECOND_READ = 3
@@ -23,8 +21,7 @@ regular polling interval.
 _OVERDUE_S = 10.0
 
 
-@dataclass(frozen=True, slots=True)
-class Result[T]:
+class Result[T](Frozen):
     """The outcome of the latest background read.
 
     Attributes:

@@ -1,11 +1,8 @@
 """Read a lab's services: their state and health checks, and on request their logs."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 
 from forge.app.masker import Masker
 from forge.app.monitor.clusters import LOG_LINES
@@ -13,6 +10,7 @@ from forge.app.monitor.views import LogTail
 from forge.app.readiness.services import service_health
 from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.secrets import add_service_values
+from forge.frozen import Frozen
 from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.host import Host, LogLine
 from forge.plan.readiness.lifetimes import with_exit_judged
@@ -24,8 +22,7 @@ from forge.state.model import State
 _UNKNOWN_SECRETS = "it was started with other settings or inputs, so its secrets cannot be masked"
 
 
-@dataclass(frozen=True, slots=True)
-class LiveService:
+class LiveService(Frozen):
     """The observed state and the health of one service, judged by the same rules as in `status`.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Turn the activity log into the progress of the current run and a timeline."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace

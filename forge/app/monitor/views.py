@@ -3,10 +3,9 @@
 Times are in Unix seconds, and texts have their secrets masked.
 """
 
-from __future__ import annotations
-
-from dataclasses import dataclass
 from enum import StrEnum
+
+from forge.frozen import Frozen
 
 
 class ItemHealth(StrEnum):
@@ -21,8 +20,7 @@ class ItemHealth(StrEnum):
     UNKNOWN = "unknown"  # it cannot be observed
 
 
-@dataclass(frozen=True, slots=True)
-class Item:
+class Item(Frozen):
     """One `cluster`, `service`, `workload`, `loadBalancer`, `forward` or `link` of a lab, with its health.
 
     Attributes:
@@ -61,8 +59,7 @@ class Item:
         return self.attached
 
 
-@dataclass(frozen=True, slots=True)
-class RunningAction:
+class RunningAction(Frozen):
     """An action that a command is applying now, and since when."""
 
     key: str
@@ -70,8 +67,7 @@ class RunningAction:
     since: float
 
 
-@dataclass(frozen=True, slots=True)
-class Run:
+class Run(Frozen):
     """The progress of the command that holds the lab's lock. `total` is 0 while it has no plan."""
 
     command: str
@@ -82,8 +78,7 @@ class Run:
     active: tuple[RunningAction, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class TimelineEntry:
+class TimelineEntry(Frozen):
     """One period in a lab's timeline: a command's run, an injected fault, or an item's failure.
 
     `until` is None while the period lasts. `item` is the failing item's ID, or the fault's name.
@@ -99,8 +94,7 @@ class TimelineEntry:
     ends_at: float | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Notice:
+class Notice(Frozen):
     """A message about the whole lab, such as "The lab is stopped". `excerpt` may have several lines."""
 
     health: ItemHealth
@@ -109,8 +103,7 @@ class Notice:
     excerpt: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Snapshot:
+class Snapshot(Frozen):
     """The health of a lab and all its items at one moment.
 
     Attributes:
@@ -138,8 +131,7 @@ class Snapshot:
         return next((item for item in self.items if item.id == item_id), None)
 
 
-@dataclass(frozen=True, slots=True)
-class ItemEvent:
+class ItemEvent(Frozen):
     """One event that the web page lists for a cluster, workload, service or link.
 
     It is a Kubernetes Event, an action of Forge, or a failure that the monitor has observed.
@@ -150,8 +142,7 @@ class ItemEvent:
     warning: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Details:
+class Details(Frozen):
     """The details that the web page shows for one selected cluster, service, workload or link.
 
     Attributes:
@@ -166,8 +157,7 @@ class Details:
     problem: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class LogTail:
+class LogTail(Frozen):
     """The end of a log.
 
     If it cannot be shown, `problem` says why. `sources` lists a workload's containers.

@@ -1,7 +1,5 @@
 """Tell whether a container runs the lab's current build of an image, by the id that is reported for it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from forge.app.workloads import unless_refused

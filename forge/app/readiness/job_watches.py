@@ -5,8 +5,6 @@ runs. No polling would see how it ended, so a thread for each cluster writes eve
 In an existing cluster, it watches only the namespaces that the lab uses.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import suppress

@@ -4,14 +4,13 @@ Kubernetes has no query for an object's dependents. So we list the workloads, an
 of each upwards until they reach an object of the lab. The owners on the way may be of any kind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from itertools import product
 
 from forge.app.workloads import ref_of, unless_refused
+from forge.frozen import Frozen
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import Driver
@@ -39,8 +38,7 @@ A CronJob's Jobs come and go on a schedule of their own. A Node owns its static 
 """
 
 
-@dataclass(frozen=True, slots=True)
-class OwnedWorkload:
+class OwnedWorkload(Frozen):
     """A workload that no step applied, but that one of the lab's objects owns, such as an operator's Job.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Wait until a service listens behind its published ports, where the runtime can tell."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """Readiness checks for applied objects that run no containers, such as custom resources and volume claims."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The readiness check for a service: inspect it, run its health check, and report why it failed."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from concurrent.futures import Future, wait

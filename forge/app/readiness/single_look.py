@@ -3,20 +3,17 @@
 `status`, `stack status` and the web page do this.
 """
 
-from __future__ import annotations
-
 import math
-from dataclasses import dataclass
 from pathlib import Path
 
 from forge.app.readiness.waits import configured_uptime_s
+from forge.frozen import Frozen
 from forge.plan.readiness.states import Program, Verdict, judge
 from forge.state.activity import ActivityLog
 from forge.state.model import State
 
 
-@dataclass(frozen=True, slots=True)
-class Look:
+class Look(Frozen):
     """The times against which a single observation of a lab is judged.
 
     Attributes:

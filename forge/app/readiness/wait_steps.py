@@ -5,14 +5,13 @@ from the steps alone. So if other steps follow a wait, its condition is required
 ended with that condition still true.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from threading import Event
 
 from forge.app.workloads import ref_of, unless_refused
+from forge.frozen import Frozen
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import StepResource
@@ -26,8 +25,7 @@ from forge.stack.readiness.custom_resources import AwaitedState
 from forge.stack.step import StepType
 
 
-@dataclass(frozen=True, slots=True)
-class LastWait:
+class LastWait(Frozen):
     """The last `wait` step on a custom resource, whose condition defines when that resource is ready.
 
     Attributes:

@@ -8,8 +8,6 @@ Two things must stay true. A crash loop fails the run only once nothing else is 
 And a wait succeeds only on a poll that found all of its targets ready together.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import time
@@ -78,7 +76,7 @@ class Awaited:
     is_new: bool = False
 
 
-Search = Callable[[bool], Sequence[Awaited] | None]
+type Search = Callable[[bool], Sequence[Awaited] | None]
 """The type of a callback that finds further readiness targets during a wait.
 
 It returns None if it cannot search at the moment. Its argument is True if the wait is about to end.

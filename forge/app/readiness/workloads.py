@@ -1,7 +1,5 @@
 """The readiness checks for Kubernetes workloads and for port forwards."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,11 +1,9 @@
 """Apply a prepared plan: open the journal, run the scheduler and record the outcome."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Protocol
 
@@ -31,6 +29,7 @@ from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.restarts.code_recorder import CodeRecorder
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import SAVE, DeletionPolicy
 from forge.plan.facts import RuntimeFacts
@@ -182,8 +181,7 @@ def open_journal(prepared: PreparedPlan) -> Journal:
     return Journal(lab.store, state, now)
 
 
-@dataclass(frozen=True, slots=True)
-class LateValues:
+class LateValues(Frozen):
     """Resolves values that exist only during a run, such as captures and certificate hashes."""
 
     prepared: PreparedPlan

@@ -1,7 +1,5 @@
 """The readiness waits of an `up`: choose their services and workloads, run them, and report failures."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Compute the changes of a plan, including `--replace` and steps that write the same objects."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from difflib import get_close_matches

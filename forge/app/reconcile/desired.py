@@ -1,17 +1,16 @@
 """Build the desired state from forge.yaml: choose the runtime, allocate addresses and resolve values."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import cache
 
 from forge import catalog
 from forge.app.lab import LocatedLab
 from forge.app.runtime_choice import choose_runtime
 from forge.errors import UsageError
+from forge.frozen import Frozen
 from forge.host.system.host_network import udp_port_in_use
 from forge.kinds.service import services_with_address
 from forge.notes import WarningNote
@@ -36,24 +35,22 @@ from forge.spec.model import Environment
 from forge.stack.changes.summary import planned_summary
 from forge.state.model import State
 
-Note = Callable[[str], None]
-AdaptersByRuntime = Callable[[str], resource_kind.LabAdapters]
+type Note = Callable[[str], None]
+type AdaptersByRuntime = Callable[[str], resource_kind.LabAdapters]
 """A function that returns the adapters for a runtime's name."""
 
 DEFAULT_POOL_SIZE = 20
 """Default number of load-balancer addresses per cluster."""
 
 
-@dataclass(frozen=True, slots=True)
-class RuntimeFactories:
+class RuntimeFactories(Frozen):
     """Functions that open the host and the adapters of a runtime, given its name."""
 
     host: Callable[[str], Host]
     adapters: AdaptersByRuntime
 
 
-@dataclass(frozen=True, slots=True)
-class DesiredState:
+class DesiredState(Frozen):
     """The resources that forge.yaml describes, with the runtime and addresses chosen for them."""
 
     environment: str

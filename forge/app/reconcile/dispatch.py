@@ -1,7 +1,5 @@
 """Route the scheduler's actions to the executor, the restart tracker or the readiness waits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Refuse an edit that takes an address out of a cluster's pool while a Service has it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from forge.app.reconcile.desired import DesiredState

@@ -1,7 +1,5 @@
 """Report a run's restarts and waits under the resources that they belong to."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,10 +1,8 @@
 """Create, update and remove resources, recording each action in the state before and after it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from typing import Any
 
@@ -12,6 +10,7 @@ from forge import catalog
 from forge.app.journal import Journal
 from forge.app.shutdown import Shutdown
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
+from forge.frozen import Frozen
 from forge.plan.data_safety.deletion_policy import DeletionPolicy, DeletionRefused
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults.records import faulted_uids
@@ -29,11 +28,10 @@ _RETRIES = 2
 _MAY_END = (Verb.REMOVE, Verb.REPLACE, Verb.UPDATE)
 _HEALTHY_PHASES = (Phase.PRESENT, Phase.RUNNING, Phase.COMPLETED)
 
-Handler = Callable[[Key, ApplyContext], None]
+type Handler = Callable[[Key, ApplyContext], None]
 
 
-@dataclass(frozen=True, slots=True)
-class ExecutorContext:
+class ExecutorContext(Frozen):
     """The adapters, callbacks and settings with which an `Executor` applies a plan.
 
     Attributes:

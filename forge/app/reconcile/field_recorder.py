@@ -1,7 +1,5 @@
 """List the settings of a resource as forge.yaml names them, with those that may be secret hidden. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace

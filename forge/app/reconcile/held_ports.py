@@ -1,7 +1,5 @@
 """Find the lab's host ports that another program holds, for `doctor`, `plan` and `up`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories

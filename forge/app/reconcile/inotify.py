@@ -1,7 +1,5 @@
 """Warn before KIND nodes start if the kernel's inotify limit looks too low for them."""
 
-from __future__ import annotations
-
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.host.system import machine
 from forge.plan.clusters.kind_config import kind_nodes

@@ -1,7 +1,5 @@
 """Apply the network rules for the links (such as latency) and network faults in a lab's state."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Collection, Mapping
 

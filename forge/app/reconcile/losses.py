@@ -1,7 +1,5 @@
 """Inspect the lab to find the data that a plan's changes would delete."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

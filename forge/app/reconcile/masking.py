@@ -1,7 +1,5 @@
 """Mask secrets in the progress and errors of a run, which quote tools, API servers and logs."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """Add a lab's custom resources, and the workloads that its objects own, to the last wait of a run."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace

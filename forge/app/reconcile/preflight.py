@@ -1,7 +1,5 @@
 """Checks that `plan` and `up` run before anything changes: manifests, ownership and ignored settings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from threading import Event

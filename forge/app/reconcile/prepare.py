@@ -1,9 +1,7 @@
 """Compute a plan: load the desired state, narrow it to the request, observe the lab and compare."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge.app.lab import LocatedLab, now
 from forge.app.migration import with_current_hashes
@@ -21,6 +19,7 @@ from forge.app.reconcile.resume import with_left_alone, with_resumed, without_re
 from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
 from forge.app.restarts.tracker import RestartTracker
 from forge.errors import UsageError
+from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.captures import describe_moves, records_with_moves
 from forge.plan.compose.replicas import surplus_replicas
@@ -52,8 +51,7 @@ from forge.spec.rules.ports import port_conflicts
 from forge.state.model import State
 
 
-@dataclass(frozen=True, slots=True)
-class PreparedPlan:
+class PreparedPlan(Frozen):
     """A plan, together with the desired state, records and observations that it was computed from.
 
     Attributes:

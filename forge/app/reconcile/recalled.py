@@ -1,7 +1,5 @@
 """Plan a live update from the records of the previous run, without observing the whole lab again."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The readiness check for a run-once Compose service, such as a migration, that `up` runs again."""
 
-from __future__ import annotations
-
 from forge.app.readiness.services import ServiceTarget
 from forge.plan.readiness.states import Cause, Program, judge
 

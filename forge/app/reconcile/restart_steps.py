@@ -4,8 +4,6 @@ Applying such a step again has side effects: `helm upgrade` reruns hooks and reg
 and commands do run again, because they may check or use the new code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Adjust the desired state for stopped or exited resources, so that a run resumes the lab."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 The plan could not know that, so the readers of the capture need a second pass.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from forge.app.reconcile.prepare import PreparedPlan

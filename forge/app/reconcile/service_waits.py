@@ -1,7 +1,5 @@
 """Wait for the services of one run, and record and report their state at its end."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace

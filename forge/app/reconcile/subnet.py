@@ -1,7 +1,5 @@
 """Reserve an embedded lab's loopback subnet before its plan is applied, so that no two labs share one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -4,11 +4,8 @@ The list of resources is saved before any is frozen, so `resume` also undoes an 
 service that a fault has paused is not on the list, and so stays paused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from functools import partial
 
 from forge.app.journal import Journal
@@ -18,16 +15,16 @@ from forge.app.readiness.services import ServiceTarget, await_service
 from forge.app.readiness.waits import Waits
 from forge.app.reconcile.desired import RuntimeFactories, load_desired_state
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import PAUSED, Condition, Key, Phase
 from forge.state.model import Suspension
 
-Note = Callable[[str], None]
+type Note = Callable[[str], None]
 
 
-@dataclass(frozen=True, slots=True)
-class Thawed:
+class Thawed(Frozen):
     """The result of resuming a suspended lab.
 
     Attributes:

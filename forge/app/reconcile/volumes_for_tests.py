@@ -4,8 +4,6 @@ That concerns the named volumes without `keep: true`, and not those of a Compose
 names unless kept data is in the way. `down` deletes them either way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Record the files with which a run starts each process, so that a test or a sweep can find later edits."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator, Mapping

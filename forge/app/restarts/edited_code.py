@@ -6,8 +6,6 @@ them, and so does a sweep or a drill that would not restart the process anyway. 
 sources under `restartOnChange` needs no guess, and `up` restarts it.
 """
 
-from __future__ import annotations
-
 import mimetypes
 import os
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 A live update adds edited files to an image as a new layer, without a full build.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Remember the workloads that a step's command has created, so that `up` waits for them too."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 

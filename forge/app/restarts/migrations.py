@@ -1,7 +1,5 @@
 """Find the migrations that were edited after the job that mounts them had run."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path, PurePosixPath
 

@@ -1,11 +1,9 @@
 """A workload with the digests of its start-up inputs, and how those digests are stored."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Final
 
+from forge.frozen import Frozen
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Recorded
@@ -23,8 +21,7 @@ It matches no real digest, so the next run restarts the workload.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class ObservedWorkload:
+class ObservedWorkload(Frozen):
     """A Deployment, StatefulSet or DaemonSet that a step applied, with the digests of its inputs.
 
     An input is an image, ConfigMap or Secret that its pods read when they start.

@@ -1,7 +1,5 @@
 """Remember which of an operator's workloads have been ready, since those must become ready again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from forge.host.clusters.input_digests import InputDigests

@@ -1,7 +1,5 @@
 """Apply a live update to running pods without a rollout, by a reload or by restarting containers."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial

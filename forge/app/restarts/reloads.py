@@ -4,13 +4,11 @@ A service or workload counts as outdated from just before the copy until the ima
 run is interrupted in between, the next run therefore restarts it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from forge.app.observed import ObservedState
+from forge.frozen import Frozen
 from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.progress import Progress
 from forge.plan.resources import ImageResource
@@ -20,8 +18,7 @@ from forge.threads import parallel_map
 _WORKERS = 8
 
 
-@dataclass(frozen=True, slots=True)
-class ReloadTarget:
+class ReloadTarget(Frozen):
     """A service or workload that can reload the pending live update, and is otherwise up to date.
 
     Attributes:

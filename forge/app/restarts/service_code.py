@@ -1,7 +1,5 @@
 """Read from a service's settings whether its code must be guessed, and which files its command names."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Compare the images, mounts and sources of a lab's services with those that they started with."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterator, Mapping
 from functools import partial

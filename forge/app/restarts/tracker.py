@@ -6,8 +6,6 @@ compares it with the present input. Each difference is a trigger, which the plan
 reload. A program whose inputs are unchanged must never be restarted.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 Forge does not run them again unasked: a Job may load or delete data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import chain

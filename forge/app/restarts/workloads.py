@@ -1,7 +1,5 @@
 """Detect and restart the workloads of one cluster whose start-up inputs have changed."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator

@@ -7,8 +7,6 @@ attached  the implementations for a Compose project and a kind cluster
 attachment. Restoring faults, observing and the choice of `Rounds` still check for an attachment themselves.
 """
 
-from __future__ import annotations
-
 from forge.app.lab import LocatedLab
 from forge.app.systems.base import OWN_LAB, System
 from forge.threads import IMPORT_LOCK

@@ -3,8 +3,6 @@
 Forge injects faults into these, and never creates or removes a part of them.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace

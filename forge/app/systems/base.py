@@ -1,11 +1,9 @@
 """The interface of a system under test, and its implementation for a lab that Forge creates."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
+from forge.frozen import Frozen
 from forge.plan.faults.records import Fault
 from forge.plan.values import Desired, Key
 
@@ -13,8 +11,7 @@ if TYPE_CHECKING:
     from forge.spec.redaction.origins import KnownValues
 
 
-@dataclass(frozen=True, slots=True)
-class Traits:
+class Traits(Frozen):
     """What Forge may do to one type of system, and what it can rely on there.
 
     Attributes:
@@ -35,8 +32,7 @@ class Traits:
     why_no_disk_faults: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Wording:
+class Wording(Frozen):
     """The parts of Forge's messages that depend on the type of system.
 
     Attributes:

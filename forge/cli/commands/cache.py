@@ -1,7 +1,5 @@
 """Commands for the image caches that labs share: cache nodes, cache list and cache clear."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Annotated
 

@@ -1,7 +1,5 @@
 """The `cluster` commands."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

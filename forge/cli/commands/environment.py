@@ -1,7 +1,5 @@
 """Commands for a whole lab: plan, up, apply, down, status, ps, doctor and graph."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

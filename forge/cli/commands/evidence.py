@@ -1,7 +1,5 @@
 """The `evidence` commands."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The `explain` command."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

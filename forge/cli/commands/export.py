@@ -1,7 +1,5 @@
 """The `export` commands."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The `fault` commands."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Literal

@@ -1,7 +1,5 @@
 """Commands that halt a lab or its services and keep their data: stop, start, restart, suspend and resume."""
 
-from __future__ import annotations
-
 import os
 
 import typer

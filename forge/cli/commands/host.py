@@ -1,7 +1,5 @@
 """Commands for all labs on this host: ls and gc."""
 
-from __future__ import annotations
-
 import typer
 
 from forge.cli.options import GlobalFlags, global_flags

@@ -1,7 +1,5 @@
 """Commands for a lab's images: build and pull."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """The `logs` command."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Commands that run the user's command in a lab: test, run and exec. Their stdout is that command's."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The `service` commands."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """The `fault sweep` and `fault drill` commands and their flags. forge/cli/fault_run.py runs them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any

@@ -1,7 +1,5 @@
 """The `ui` command."""
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 API operations get the clock, random names and addresses only from here, so that tests can replace them.
 """
 
-from __future__ import annotations
-
 import random
 import time
 import uuid
@@ -16,13 +14,13 @@ from forge.embedded.api.machinery.values import DELETED, Event, Json
 from forge.embedded.api.registry import ResourceRegistry
 from forge.embedded.api.storage.store import ObjectStore
 from forge.embedded.api.storage.watch import WatchHub
+from forge.frozen import Frozen
 
 _MAX_DELETED_UIDS = 10_000
 _SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 
 
-@dataclass(frozen=True, slots=True)
-class User:
+class User(Frozen):
     """A user's name and groups, as RBAC sees them.
 
     A User is built from a client certificate, a token, impersonation headers or the subject of an access

@@ -1,7 +1,5 @@
 """Field selectors: the selectable fields of each kind, and matching against them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from forge.embedded.api import status
@@ -10,7 +8,7 @@ from forge.embedded.api.machinery.selectors import FieldTerm
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.resources import Resource
 
-Matches = Callable[[Json], bool]
+type Matches = Callable[[Json], bool]
 _COMMON_FIELDS = ("metadata.name", "metadata.namespace")
 _BY_KIND: dict[str, tuple[str, ...]] = {
     "pods": (

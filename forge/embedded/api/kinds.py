@@ -1,7 +1,5 @@
 """Register the validation and defaulting strategies of built-in kinds, and create the API's controllers."""
 
-from __future__ import annotations
-
 from forge.embedded.api.auth.reviews import AuthServices
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.controllers import accounts, bootstrap, crds, event_ttl, gc, namespaces

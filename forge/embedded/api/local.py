@@ -4,11 +4,9 @@ Returned objects are copies that the caller may modify, except for those in watc
 ApiError.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
@@ -19,10 +17,10 @@ from forge.embedded.api.operations.options import ListOptions, WriteOptions
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.storage.watch import Watcher
 from forge.embedded.api.tables import table
+from forge.frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class WatchEvent:
+class WatchEvent(Frozen):
     """An ADDED, MODIFIED or DELETED watch event. `object` is shared and must not be modified."""
 
     type: str

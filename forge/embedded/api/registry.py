@@ -1,7 +1,5 @@
 """The registry of served resources, both built-in and defined by CRDs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from forge.embedded.api.resources import BUILTIN, GROUP_ORDER, Resource

@@ -4,8 +4,6 @@ Resources with the same `storage` name share their objects: core and events.k8s.
 a CRD.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from dataclasses import dataclass, field
@@ -14,13 +12,13 @@ from forge.embedded.api import status
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.schema.model import Schema
 from forge.embedded.api.tables.printers import Column
+from forge.frozen import Frozen
 
 ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 CREATE_ONLY = ("create",)
 
 
-@dataclass(frozen=True, slots=True)
-class ScalePaths:
+class ScalePaths(Frozen):
     """The JSON paths at which an object holds the values of its scale subresource.
 
     `spec` leads to the desired replicas, `status` to the current ones, and the optional `selector` to the
@@ -51,8 +49,7 @@ class CustomVersion:
     spec: Json = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class Subresource:
+class Subresource(Frozen):
     """A subresource. `group` and `version` are set when they differ from the parent's, as for Scale."""
 
     name: str
@@ -62,8 +59,7 @@ class Subresource:
     version: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Resource:
+class Resource(Frozen):
     """One version of an API resource. `custom` is set if a CRD defines it."""
 
     group: str

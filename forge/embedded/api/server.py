@@ -4,8 +4,6 @@ It uses aiohttp's low-level server and caches parsed paths, because aiohttp's ro
 a GET.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

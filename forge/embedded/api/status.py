@@ -3,8 +3,6 @@
 A write of one object that raises ApiError has changed nothing.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Sequence
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The controller that assigns IP addresses from the address pools to LoadBalancer Services."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from forge.embedded.api.cluster import Cluster

@@ -4,8 +4,6 @@ This is the evidence that a network fault affected real traffic. The partition a
 the cluster's directory, which holds that Unix time.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from pathlib import Path

@@ -3,8 +3,6 @@
 This module does no I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -13,7 +11,7 @@ from forge.embedded.lb import pools
 from forge.embedded.lb.pools import AddressPool
 
 SERVICE = "kubernetes.io/service-name"
-Address = tuple[str, int]
+type Address = tuple[str, int]
 
 
 class Frontend(NamedTuple):

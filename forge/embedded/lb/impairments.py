@@ -6,8 +6,6 @@ direction. The daemon reads that file at start-up and on SIGWINCH, and confirms 
 `links.applied`.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Callable
@@ -19,13 +17,13 @@ from forge.embedded.lb.partition import confirm
 from forge.embedded.process.faults.sessions import OwnedSockets
 from forge.embedded.process.lifecycle import record
 from forge.embedded.process.relays.shapers import DIRECT, Route, Shaper
+from forge.frozen import Frozen
 
 log = logging.getLogger(__name__)
 WANTED, APPLIED = "links.json", "links.applied"
 
 
-@dataclass(frozen=True, slots=True)
-class _Peer:
+class _Peer(Frozen):
     """The processes at the other end of an impaired link, and the shaping of their traffic.
 
     Attributes:

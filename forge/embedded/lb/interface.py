@@ -4,8 +4,6 @@ The kernel then answers ARP for them, in place of MetalLB's speaker. This uses r
 linux/rtnetlink.h, linux/if_addr.h) because a node image may lack `ip`.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

@@ -6,8 +6,6 @@ reads it at start-up and on SIGWINCH, and then copies it to
 of its socket.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable

@@ -4,14 +4,12 @@ Pools come from `--lb-pool` (named `default`) and IPAddressPool objects. A Servi
 address. It keeps its address while that remains valid, and addresses are never shared.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 
 from forge.embedded.api.machinery import selectors
 from forge.embedded.api.machinery.values import Json, dig
+from forge.frozen import Frozen
 
 DEFAULT = "default"
 _MAX_ADDRESSES = 65_536
@@ -25,8 +23,7 @@ _POOL = ("metallb.io/address-pool", "metallb.universe.tf/address-pool")
 _ADDRESSES = ("metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs")
 
 
-@dataclass(frozen=True, slots=True)
-class AddressPool:
+class AddressPool(Frozen):
     """A load-balancer address pool.
 
     ranges: the first and last IPv4 address of each range, as integers.
@@ -53,8 +50,7 @@ class AddressPool:
                 yield str(ipaddress.IPv4Address(number))
 
 
-@dataclass(frozen=True, slots=True)
-class Allocation:
+class Allocation(Frozen):
     """An assigned address and its pool or, if `address` is empty, the reason in `why`."""
 
     address: str = ""

@@ -4,8 +4,6 @@ Each address and port has its own relay, a TCP or UDP proxy. A relay without rea
 so connections are refused immediately. A bind failure is reported once as a Service event and retried.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Run the kubelet, workload controllers and Service proxy as one component of the cluster daemon."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import ipaddress

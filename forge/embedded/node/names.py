@@ -1,9 +1,6 @@
 """The names that a pod can look up: its own, its cluster's Services and the lab's standalone services."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from forge.embedded.api.machinery.values import Json, dig
@@ -11,10 +8,10 @@ from forge.embedded.lb.frontends import SERVICE
 from forge.embedded.node.objects import SERVICES, SLICES, ObjectClient, name_of, namespace_of
 from forge.embedded.process.hosts import Host, Names, service_names
 from forge.embedded.process.lifecycle import record
+from forge.frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterNames:
+class ClusterNames(Frozen):
     """The DNS names that a cluster's pods can look up.
 
     Attributes:

@@ -4,9 +4,6 @@ Reads return shared documents that must not be modified. Writes go through `api.
 read followed by a write is atomic.
 """
 
-from __future__ import annotations
-
-from dataclasses import dataclass
 from typing import Any
 
 from forge.embedded.api.cluster import Cluster
@@ -15,6 +12,7 @@ from forge.embedded.api.machinery.values import Json, ObjectKey
 from forge.embedded.api.operations import strategy
 from forge.embedded.api.operations.deletes import DeleteOptions
 from forge.embedded.api.resources import Resource
+from forge.frozen import Frozen
 
 PODS = "pods"
 NODES = "nodes"
@@ -68,8 +66,7 @@ def owner_reference(owner: Json) -> Json:
     }
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectClient:
+class ObjectClient(Frozen):
     """An in-process API client for controllers, which writes as the field manager `manager`.
 
     Its methods identify a resource by its name in the store, such as `pods` or `deployments.apps`.

@@ -1,7 +1,5 @@
 """Pod readiness, availability and condition helpers. No I/O."""
 
-from __future__ import annotations
-
 import copy
 from datetime import UTC, datetime
 

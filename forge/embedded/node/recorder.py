@@ -3,23 +3,20 @@
 A repeated event increments the existing count, so a crash loop is one line in `kubectl describe`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
-from dataclasses import dataclass
 
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.status import ApiError
 from forge.embedded.node.objects import ObjectClient, name_of, namespace_of, uid_of
+from forge.frozen import Frozen
 
 log = logging.getLogger(__name__)
 _STORAGE = "events"
 
 
-@dataclass(frozen=True, slots=True)
-class EventRecorder:
+class EventRecorder(Frozen):
     """Record events from one component, such as `kubelet`. `host` is the optional node name."""
 
     cluster: Cluster

@@ -4,8 +4,6 @@ The daemon runs in its own session, so it outlives the terminal. Exit code 0 mea
 daemon is listening in DIR. Exit code 1 comes with the reason on stderr.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

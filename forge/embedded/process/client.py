@@ -4,8 +4,6 @@ Calls that create, start, stop or remove a process or reserve a subnet start the
 never do. Operations are idempotent, so a call is retried on a new daemon if the old one dies.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -4,8 +4,6 @@ It exits on request, after idling with no processes, or when its directory is de
 start, stop or remove a process are serialized per process name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Answer DNS queries for a lab's names. No I/O."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 

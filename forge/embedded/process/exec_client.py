@@ -6,8 +6,6 @@ The command gets this process's streams, environment, folder and signals. This f
 because it starts before every `service exec`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import json

@@ -4,8 +4,6 @@ The client is exec_client.py. The supervisor starts the command itself, because 
 may inspect only its own descendants.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

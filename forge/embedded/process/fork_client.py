@@ -6,8 +6,6 @@ matter to the program and so may differ from the server's.
 Whatever goes wrong here, the caller falls back to a plain exec, which also reports the error.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -20,13 +18,14 @@ import subprocess
 import sys
 import threading
 from collections.abc import Mapping, Sequence
-from dataclasses import astuple, dataclass
+from dataclasses import astuple
 from functools import cache
 from pathlib import Path
 
 from forge.embedded.process import seccomp, wire
 from forge.embedded.process.kernel import linux
 from forge.embedded.process.surroundings import environ
+from forge.frozen import Frozen
 
 _SERVER = Path(__file__).with_name("fork_server.py")
 _READ_AT_START = ("PYTHON", "LD_", "GLIBC_", "LOCPATH", "TZ", "OPENSSL_")
@@ -44,8 +43,7 @@ This must stay below the timeout of the supervisor's clients.
 _RESPONSE_S = 10.0
 
 
-@dataclass(frozen=True, slots=True)
-class ForkServer:
+class ForkServer(Frozen):
     """The command and environment of a fork server, which imports a Python program once and forks it.
 
     Within a lab, processes with equal values share one server.

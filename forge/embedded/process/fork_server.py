@@ -14,8 +14,6 @@ Each connection to the listening socket FD stands for one process:
 The server exits with its last connection. It imports nothing of Forge, which its children would inherit.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import gc

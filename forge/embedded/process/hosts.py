@@ -1,23 +1,20 @@
 """The services and pods of a lab's network, and their names. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 
 from forge.embedded.process.spec import PortForward, ProcessSpec, ProcessStatus
+from forge.frozen import Frozen
 
 LOCALHOST = "127.0.0.1"
 
-Names = Mapping[str, Sequence[str]]
+type Names = Mapping[str, Sequence[str]]
 """The DNS table of a lab: the IP addresses of each lower-case host name.
 
 A reverse lookup gives the first name that has that address and no other.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Host:
+class Host(Frozen):
     """A service or a pod, which on a container engine would have its own network namespace.
 
     `published` holds the ports that it publishes on the machine's 127.0.0.1.

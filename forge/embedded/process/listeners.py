@@ -6,14 +6,12 @@ listeners. The caller's own listener comes first, as in a container, and then th
 port. Otherwise the lab's only listener on that port answers, as it would among plain processes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
 from typing import NamedTuple
 
 from forge.embedded.process.hosts import LOCALHOST, Host
 from forge.embedded.process.kernel.sockaddr import Address
+from forge.frozen import Frozen
 
 LOCALHOST_6 = "::1"
 _WILDCARDS = {"0.0.0.0": LOCALHOST, "::": LOCALHOST_6}  # noqa: S104 - compared, not bound
@@ -24,8 +22,7 @@ class Port(NamedTuple):
     protocol: str
 
 
-@dataclass(frozen=True, slots=True)
-class Listener:
+class Listener(Frozen):
     """A listening socket of a service's or pod's process.
 
     `address` is where the socket is really bound. `loopbacks` are the addresses, 127.0.0.1 or ::1 or both, at

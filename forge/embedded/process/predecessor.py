@@ -4,8 +4,6 @@ It would exit within seconds, but until then its processes hold ports that the n
 the directory lock, any other daemon for this path must be stale.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -5,8 +5,6 @@ This needs no privilege, and applies to every descendant, whatever its language 
 loads this file by its path, so it imports nothing of Forge.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

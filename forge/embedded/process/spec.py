@@ -3,14 +3,14 @@
 Environment values may be secret, so they never appear in a repr or on disk.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, field, replace
 from enum import StrEnum
 from typing import Any
+
+from forge.frozen import Frozen
 
 OPT_OUT = "FORGE_DIRECT_NETWORK"
 """A process with this variable set to 1 uses the machine's network, without the seccomp filter."""
@@ -39,8 +39,7 @@ class ProcessPhase(StrEnum):
     BROKEN = "broken"  # never started, or its supervisor died
 
 
-@dataclass(frozen=True, slots=True)
-class Backoff:
+class Backoff(Frozen):
     """A restart delay that doubles from `first_s` to `cap_s` and resets after a run of `stable_s`.
 
     The initial delay and reset time default to Docker's.
@@ -51,8 +50,7 @@ class Backoff:
     stable_s: float = 10.0
 
 
-@dataclass(frozen=True, slots=True)
-class LogBounds:
+class LogBounds(Frozen):
     """Log limits: two files of `max_bytes` are kept, and lines over `max_line` are split.
 
     5 MB holds a day of a busy lab service, and 64 KiB keeps JSON lines whole (Docker splits at 16 KiB).
@@ -62,8 +60,7 @@ class LogBounds:
     max_line: int = 64 * 1024
 
 
-@dataclass(frozen=True, slots=True)
-class BindMount:
+class BindMount(Frozen):
     """A mount of the absolute host path `source` at `target`. `create` makes a missing source directory."""
 
     source: str
@@ -71,8 +68,7 @@ class BindMount:
     create: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class PortForward:
+class PortForward(Frozen):
     """A published port: `port` on each of the machine's `listen` addresses, relayed to the port `container`.
 
     An address in `optional` is skipped if the machine lacks it.
@@ -85,8 +81,7 @@ class PortForward:
     protocol: str = "tcp"
 
 
-@dataclass(frozen=True, slots=True)
-class ProcessSpec:
+class ProcessSpec(Frozen):
     """A process to supervise.
 
     name: unique within the supervisor.
@@ -134,8 +129,7 @@ class ProcessSpec:
         return cls(**own)
 
 
-@dataclass(frozen=True, slots=True)
-class ProcessStatus:
+class ProcessStatus(Frozen):
     """The state of a supervised process.
 
     id: a unique instance ID, which also names its log directory.
@@ -186,8 +180,7 @@ class ProcessStatus:
         return cls(**own)
 
 
-@dataclass(frozen=True, slots=True)
-class Conduct:
+class Conduct(Frozen):
     """Settings for how a supervised process is run and stopped, such as its stop signal and restart limit.
 
     They are sent to the supervisor as a label, which an older supervisor accepts and ignores.

@@ -4,8 +4,6 @@ At start-up, processes left by an earlier supervisor are killed. Their specs are
 removed or started with a new spec. The caller must lock the directory and serialize calls per name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -6,18 +6,16 @@ Response: {"ok": ...} or {"error": {"code", "what", "why", "hint", "changed"}}
 Socket paths are limited to 107 bytes, so both sides reach the socket through a descriptor of its directory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket
 import struct
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from forge.errors import ForgeError, NotOurs, OperationFailed
+from forge.frozen import Frozen
 
 PROTOCOL = 1
 """The version of the supervisor's socket protocol. Increment it for a change that older peers misread."""
@@ -29,8 +27,7 @@ The largest part is a process's environment, which Linux limits to 2 MiB.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class SupervisorPaths:
+class SupervisorPaths(Frozen):
     """Paths in the daemon's directory, which has mode 0700."""
 
     folder: Path

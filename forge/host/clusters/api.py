@@ -1,7 +1,5 @@
 """Single API requests without retries, for creating and observing the clusters that Forge manages."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

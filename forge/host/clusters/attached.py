@@ -4,8 +4,6 @@ The credentials come from the cluster's own node, and never from the user's kube
 have the same name and lead to a remote cluster.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from threading import Event
 

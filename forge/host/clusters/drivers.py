@@ -4,8 +4,6 @@ Once a cluster has stored metadata, its driver is read from there, so `down` wor
 after the driver was changed in that file.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor

@@ -5,8 +5,6 @@ The daemon listens on the first of them, and allocates pod and Service addresses
 directory survives restarts.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

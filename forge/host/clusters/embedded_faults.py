@@ -1,7 +1,5 @@
 """Pause pods and partition clusters on the embedded driver, without going through the Kubernetes API."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

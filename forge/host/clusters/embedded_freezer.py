@@ -3,8 +3,6 @@
 The daemon is stopped too, because it would otherwise probe the frozen pods and restart them.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

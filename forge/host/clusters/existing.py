@@ -6,8 +6,6 @@ kubeconfig file that a stack step writes. It may point to a new cluster, because
 cluster.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -24,7 +22,7 @@ from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.resources import ClusterResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
-Identify = Callable[[ClusterAccess], str]
+type Identify = Callable[[ClusterAccess], str]
 """A function that returns a cluster's ID, or raises ForgeError."""
 
 

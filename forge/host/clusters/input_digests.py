@@ -4,8 +4,6 @@ The digests are HMACs under a random key, so they cannot be used to guess a Secr
 the cluster's kubeconfig, which can read the Secrets themselves, and is removed with it.
 """
 
-from __future__ import annotations
-
 import hmac
 import json
 import os

@@ -3,8 +3,6 @@
 A missing or damaged file counts as empty. The outcome of its Jobs is then unknown, and never a success.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 import time

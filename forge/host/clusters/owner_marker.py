@@ -3,13 +3,11 @@
 The ConfigMap also holds the cluster's ID, so one request returns both the owner and the ID.
 """
 
-from __future__ import annotations
-
 import time
-from dataclasses import dataclass
 from typing import Any
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.host.clusters.api import ApiUnreachable, ClusterApi
 from forge.host.kube.retry import MIN_ATTEMPTS
 from forge.plan.values import Owner
@@ -18,8 +16,7 @@ NAME = "forge-owner"
 _CONFIGMAPS = "/api/v1/namespaces/kube-system/configmaps"
 
 
-@dataclass(frozen=True, slots=True)
-class OwnerMarker:
+class OwnerMarker(Frozen):
     """The content of the ConfigMap that names a cluster's owner. id: the uid of the kube-system namespace."""
 
     owner: Owner

@@ -4,13 +4,11 @@ kind's `--wait` covers only control planes and returns before the ServiceAccount
 would be rejected. Polling starts at 10 ms, for embedded clusters, and slows to 250 ms.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
 from forge.errors import ForgeError, Interrupted, Unhealthy
+from forge.frozen import Frozen
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.retry import Deadline, poll_until
@@ -30,8 +28,7 @@ A KIND cluster of several nodes takes one to two minutes on a small machine.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class ReadinessGoal:
+class ReadinessGoal(Frozen):
     """The name of a cluster to wait for, and the number of its nodes that must become Ready.
 
     `nodes` is 0 if the nodes are not to be checked, as in a cluster that has no CNI plugin yet.

@@ -3,8 +3,6 @@
 The status that the cluster stored before the restart cannot be trusted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -10,24 +10,22 @@ images.json          embedded: the command that runs in place of each image
 data/                embedded: the daemon's store
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 
 from forge import atomic
+from forge.frozen import Frozen
 from forge.plan.resources import Driver
 from forge.plan.values import Owner
 
 _ATTEMPTS = 20
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterMetadata:
+class ClusterMetadata(Frozen):
     """A cluster's stored metadata, from about.json. The field names are the stored keys.
 
     Attributes:

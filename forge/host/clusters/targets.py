@@ -3,21 +3,19 @@
 They come from forge.yaml, the lab's state file, and the clusters' folders in the state directory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from forge.errors import NotOurs
+from forge.frozen import Frozen
 from forge.host.clusters import state_files
 from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterTarget:
+class ClusterTarget(Frozen):
     """A cluster for a driver to observe or change: its name, its driver and its files in the state directory.
 
     `is_recorded` is true if the cluster is in the lab's state file or has stored metadata.

@@ -6,8 +6,6 @@ kubelets report again. So a cluster has recovered only once those leases are fre
 ready.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final
@@ -19,7 +17,7 @@ from forge.host.clusters.kind import recovery
 from forge.host.clusters.restart import LEASES, list_items
 from forge.plan.interfaces.progress import Cancel, Progress
 
-IsPending = Callable[[str, int], bool]
+type IsPending = Callable[[str, int], bool]
 """A function that returns whether a load-balancer address and port still refuse connections."""
 
 _RECOVER_S: Final = 180.0

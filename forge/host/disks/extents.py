@@ -8,8 +8,6 @@ the end of a sparse file whose length was synced.
 Nothing may write to the files meanwhile. The functions report a failure with OSError.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os

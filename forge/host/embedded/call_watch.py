@@ -5,8 +5,6 @@ Any other connection is found in the kernel's socket table, and its caller is th
 client's socket, or else this machine. A direct connection that opens and closes between two looks is missed.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Run commands in embedded services: those of `praxis-forge exec` and `run`, and exec health checks."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import sys

@@ -1,7 +1,5 @@
 """Find the other labs and programs that use a loopback subnet or a host port."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Mapping
 from ipaddress import IPv4Address, IPv4Network

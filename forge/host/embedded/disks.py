@@ -3,8 +3,6 @@
 A volume is the folder `volumes/NAME`. If it has a size, the disk image `NAME.img` is mounted there.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Iterator

@@ -11,8 +11,6 @@ to the machine's addresses, because a real wildcard would block that port number
 Read-only calls never start the daemon.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Check that the embedded runtime can put a fault between a service and this machine."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping
 from typing import Any

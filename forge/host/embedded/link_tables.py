@@ -3,8 +3,6 @@
 The impairments are written to files that the supervisor and each cluster's daemon read.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping
 from contextlib import AbstractContextManager, nullcontext

@@ -4,8 +4,6 @@ The supervisor knows each socket that a service has bound, but sees neither `lis
 knows what listens now, but not for whom. The socket's inode joins the two.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Such files are in the service's own directory, and would be lost when that is deleted.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from forge.embedded.process.surroundings import nested_mounts

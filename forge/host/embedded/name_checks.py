@@ -1,7 +1,5 @@
 """Warn about host names and listeners that the embedded runtime cannot provide on this machine."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from forge.embedded.process.kernel.socket_calls import why_unsupported

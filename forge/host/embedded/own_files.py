@@ -5,8 +5,6 @@ when it removes the process, and when a new one cannot start. So hard links to t
 directory until the successor has started.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -1,11 +1,9 @@
 """Convert services to supervisor process specs, and process statuses to observed services. No I/O."""
 
-from __future__ import annotations
-
 import posixpath
 import signal
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from forge.embedded.process.spec import (
     BindMount,
@@ -16,6 +14,7 @@ from forge.embedded.process.spec import (
     ProcessStatus,
 )
 from forge.errors import OperationFailed, UsageError
+from forge.frozen import Frozen
 from forge.plan.network.no_proxy import exemptions
 from forge.plan.resources import NetworkMode, PortBinding, ServiceResource
 from forge.plan.values import EndedRun, Key, Observed, Owner, Phase
@@ -24,8 +23,7 @@ HOST_ADDRESS = "127.0.0.1"
 GRACE_S = 10.0
 
 
-@dataclass(frozen=True, slots=True)
-class HostSettings:
+class HostSettings(Frozen):
     """The facts about this machine and the lab that are needed to build a service's process spec.
 
     Attributes:

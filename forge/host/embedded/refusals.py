@@ -1,7 +1,5 @@
 """Judge from the supervisor's report whether `fault refuse` reaches all of its peers. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

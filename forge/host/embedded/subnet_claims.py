@@ -9,25 +9,23 @@ the subnet from a link in a shared folder (subnet_notices.py). While the lab run
 supervisor's reservation (forge/embedded/process/network/reservation.py).
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json
 import os
 import urllib.parse
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from ipaddress import IPv4Network
 from pathlib import Path
 
 from forge import atomic
 from forge.errors import NotOurs, OperationFailed
+from forge.frozen import Frozen
 from forge.host.embedded import subnet_notices
 
 
-@dataclass(frozen=True, slots=True)
-class SubnetClaim:
+class SubnetClaim(Frozen):
     """A record that one embedded lab uses a loopback subnet.
 
     Attributes:

@@ -5,8 +5,6 @@ subnets that have a notice. It is only advice: it never keeps a lab from startin
 folder.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Refuse a lab whose running supervisor is too old, before a command changes anything."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from forge.embedded.process.client import SupervisorClient

@@ -4,8 +4,6 @@ Forge attaches to such a project only to inject faults. Every method of the Host
 or remove something raises an error, so no command can do that by mistake.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 `socket_calls.py` makes the same calls on Docker's local socket, without a process for each.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from typing import Any, Literal, Protocol

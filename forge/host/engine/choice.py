@@ -1,7 +1,5 @@
 """Find out whether the user has pointed the docker command at an engine of their choice."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path

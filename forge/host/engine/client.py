@@ -4,8 +4,6 @@ The frequent calls have methods here, which `calls.py` and `socket_calls.py` car
 docker or podman command. Those that stream (logs, exec, build, pull, save) are run by forge.host.command.
 """
 
-from __future__ import annotations
-
 import atexit
 import json
 import os

@@ -4,8 +4,6 @@ The clock of Docker Desktop's virtual machine may lag after a sleep. A container
 then seem to have stayed up for long, and each of its mounted files to have been edited since.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time

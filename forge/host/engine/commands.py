@@ -3,8 +3,6 @@
 python-on-whales passes output through only together with a terminal, so the engine's client runs here.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import tempfile

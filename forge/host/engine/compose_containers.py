@@ -1,11 +1,10 @@
 """Find the containers of Compose projects by Compose's labels. No Compose file is read."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.host.engine.client import Engine
 from forge.host.engine.labels import compose_project
 from forge.host.engine.models import ContainerInfo
@@ -22,8 +21,7 @@ _PODMAN_COMPOSE = "io.podman.compose."
 _CONDITIONS = {"service_completed_successfully": "completed", "service_healthy": "healthy"}
 
 
-@dataclass(frozen=True, slots=True)
-class FoundProject:
+class FoundProject(Frozen):
     """A Compose project on the engine, with the folders from which its containers were started."""
 
     name: str

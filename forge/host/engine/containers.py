@@ -1,7 +1,5 @@
 """Create, start, stop and remove service containers. Removing a service keeps its volumes."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -3,18 +3,16 @@
 python-on-whales' own methods do not fit: one puts environment values in argv, the other has no --ip-range.
 """
 
-from __future__ import annotations
-
 import csv
 import hashlib
 import io
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from ipaddress import IPv6Network, ip_network
 from typing import TYPE_CHECKING
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.host.engine.labels import RESTART_POLICY, Labels
 from forge.host.engine.models import NetworkInfo
 from forge.host.engine.users import mounts_state
@@ -31,8 +29,7 @@ _MTU = "com.docker.network.driver.mtu"
 _CLIENT_SETTING = re.compile(r"PATH|HOME|DOCKER_(HOST|CONTEXT|CONFIG)|CONTAINER_HOST|(LD|DYLD|XDG)_\w+")
 
 
-@dataclass(frozen=True, slots=True)
-class HostUser:
+class HostUser(Frozen):
     """The settings with which a container runs as the same Unix user as Forge.
 
     Attributes:

@@ -3,8 +3,6 @@
 Its entry point is Python, which runs forge/host/disks/loop.py.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

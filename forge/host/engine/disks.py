@@ -8,8 +8,6 @@ A volume's options cannot change and a loop device's number can, so the options 
 which a reboot removes together with the device.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 import subprocess

@@ -1,7 +1,5 @@
 """Classify the error output of docker and podman, and convert it to Forge errors."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 It covers the containers of all labs, and those of the user's own Compose project.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterator

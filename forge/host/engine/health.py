@@ -7,8 +7,6 @@ TCP and HTTP checks use the first path that exists:
 3. bash, python3 or nc inside the container (a remote engine, or a check added to a running service)
 """
 
-from __future__ import annotations
-
 import math
 import socket
 import sys

@@ -1,22 +1,19 @@
 """The images from which Forge sets a container's network rules, and `doctor`'s check of `fault refuse`."""
 
-from __future__ import annotations
-
 import platform
 import re
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from forge.errors import UsageError
+from forge.frozen import Frozen
 from forge.host.engine import kernel, local_image
 from forge.host.engine.client import Engine
 from forge.host.engine.errors import EngineError
 from forge.probes.result import ProbeResult
 
 
-@dataclass(frozen=True, slots=True)
-class HelperImage:
+class HelperImage(Frozen):
     """An image that is made from this machine's programs, or else from Alpine's.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Create, observe and remove a lab's services, networks and volumes on Docker or Podman."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

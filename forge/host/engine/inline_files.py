@@ -1,7 +1,5 @@
 """Copy a service's `files` into its container, without writing them to this machine's disk."""
 
-from __future__ import annotations
-
 import io
 import tarfile
 import time

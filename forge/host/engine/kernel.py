@@ -3,8 +3,6 @@
 With Docker Desktop, that is a virtual machine's kernel and not this machine's.
 """
 
-from __future__ import annotations
-
 import gzip
 import platform
 import re

@@ -3,8 +3,6 @@
 Only the environment id in the labels proves ownership. A matching name does not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from forge.plan.values import Key, Owner
@@ -25,7 +23,7 @@ ONE_OFF = PREFIX + "one-off"
 FILES = PREFIX + "files"
 CACHED_IMAGES = PREFIX + "cached-images"
 
-Labels = Mapping[str, str]
+type Labels = Mapping[str, str]
 
 
 def resource_labels(key: Key, owner: Owner, fingerprint: str) -> dict[str, str]:

@@ -4,8 +4,6 @@ Linux shows the sockets of a local container to every user. If the engine runs e
 does, the container is asked for the same tables.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

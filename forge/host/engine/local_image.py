@@ -3,8 +3,6 @@
 Local programs are preferred, because they need no registry.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re

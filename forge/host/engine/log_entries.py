@@ -5,8 +5,6 @@ and prints a timestamp before each. And after a restart, it appends the first ne
 no newline. The parser must tell these timestamps from any that the program printed.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
@@ -21,7 +19,7 @@ _FRACTION = len("2026-01-31T12:00:00.")
 _ZONE = _FRACTION + 9
 _TEXT = _ZONE + len("Z ")
 
-LogEntry = tuple[int, str, str]
+type LogEntry = tuple[int, str, str]
 """One log line, as (time in nanoseconds, stream, text).
 
 It is a plain tuple, because a named tuple would take several times as long to make.

@@ -4,8 +4,6 @@
 resumes shortly before the last line and drops the lines that it has already delivered.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from bisect import bisect_right

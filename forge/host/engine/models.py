@@ -1,11 +1,11 @@
 """Snapshots of containers and networks, with the differences between Docker and Podman removed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from typing import Any, NamedTuple
+
+from forge.frozen import Frozen
 
 _PODMAN_STATUS = {
     "stopped": "exited",
@@ -23,8 +23,7 @@ The mounts only keep `docker volume prune` from deleting the images. The service
 """
 
 
-@dataclass(frozen=True, slots=True)
-class PublishedPort:
+class PublishedPort(Frozen):
     bind: str
     host: int
     container: int
@@ -85,8 +84,7 @@ class NetworkEndpoint(NamedTuple):
         )
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerInfo:
+class ContainerInfo(Frozen):
     """One `container inspect` result, without the environment, which holds secrets.
 
     Attributes:
@@ -191,8 +189,7 @@ class ContainerInfo:
         return None
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerExit:
+class ContainerExit(Frozen):
     """One exit of a container: its Unix time in nanoseconds, and its exit code.
 
     *started_ns* is when that run began, or 0 if the engine has forgotten it.
@@ -203,8 +200,7 @@ class ContainerExit:
     started_ns: int
 
 
-@dataclass(frozen=True, slots=True)
-class NetworkInfo:
+class NetworkInfo(Frozen):
     """The result of `network inspect` for one container network.
 
     `endpoints`, which maps container ids to names, `options` and `created_at` are empty on Podman.

@@ -4,8 +4,6 @@ Docker before 25 allows two networks with one name. So the name is checked again
 new network is removed if another appeared.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

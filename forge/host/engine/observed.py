@@ -11,8 +11,6 @@ exited             STOPPED if Forge stopped it, else COMPLETED or FAILED by exit
 dead, removing     BROKEN
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 

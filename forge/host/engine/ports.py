@@ -1,7 +1,5 @@
 """Find the container or process that holds a host port."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from ipaddress import ip_address

@@ -3,8 +3,6 @@
 The proxy may come from Docker's config.json, or from the service's own variables.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The same limits apply when Forge itself runs in a container and uses the host's Docker socket.
 """
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 from pathlib import PurePosixPath
 

@@ -4,8 +4,6 @@ Starting a container or a `docker exec` takes far longer than a short script doe
 input closes, so it does not outlive Forge, even if Forge is killed.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import selectors

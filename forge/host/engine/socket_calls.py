@@ -4,8 +4,6 @@ Each call has a connection of its own. That takes microseconds, and leaves none 
 restarts. Failures are worded as the docker command words them, so that `errors.py` classifies both.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import time

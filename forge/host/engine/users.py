@@ -1,7 +1,5 @@
 """Decide whether a container runs as Forge's user instead of its image's."""
 
-from __future__ import annotations
-
 import os
 import stat
 from itertools import chain

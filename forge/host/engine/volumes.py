@@ -13,8 +13,6 @@ A Compose service may rely on the hiding, as with node_modules, so it gets an ex
 directory too. Forge reuses that volume, and never deletes it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 import re

@@ -4,8 +4,6 @@ It is run as `python -m forge.host.forwards DIRECTORY LISTENER_FD LOCK_FD`, and 
 deleted, so deleting the state directory ends it too.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

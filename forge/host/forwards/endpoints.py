@@ -1,20 +1,17 @@
 """Find the ready pods behind a port of a Service."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from dataclasses import dataclass
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.host.kube.session import ApiSession
 from forge.plan.objects import Object
 from forge.plan.resources import ServiceTarget
 
 
-@dataclass(frozen=True, slots=True)
-class Endpoint:
+class Endpoint(Frozen):
     """The address and port of one ready pod behind a Service.
 
     `port` is the port number in the pod, even if the Service's targetPort is a name.

@@ -7,8 +7,6 @@
 The embedded runtime's supervisor is not used, because it needs Linux.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

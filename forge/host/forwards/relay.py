@@ -1,7 +1,5 @@
 """Relay TCP connections to a Service. Each connection picks a ready pod, so pods may come and go."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

@@ -4,8 +4,6 @@ The Kubernetes library's own port-forward is not used, because it buffers withou
 key in a file.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -4,18 +4,16 @@ It holds only the new layer, configuration and manifest. Docker and containerd b
 have the other layers already.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io
 import json
 import tarfile
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
+from forge.frozen import Frozen
 from forge.host.images.archive import Descriptor, blob_path
 from forge.plan.restarts.patch_layer import LayerEntry
 from forge.spec.images import qualify
@@ -39,8 +37,7 @@ _DOCKER = _MediaTypes(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class AppendedImage:
+class AppendedImage(Frozen):
     """An image made by adding one layer to another, without a build.
 
     Attributes:

@@ -4,8 +4,6 @@ containerd accepts an OCI archive without the blobs that are in its content stor
 archive in Docker's older format. That format, which Podman and Docker before 25 write, is converted.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json
@@ -20,7 +18,7 @@ _CONFIG = "application/vnd.docker.container.image.v1+json"
 _LAYER = "application/vnd.docker.image.rootfs.diff.tar"
 _BLOBS = "blobs/sha256/"
 
-_Files = dict[str, tarfile.TarInfo | bytes]
+type _Files = dict[str, tarfile.TarInfo | bytes]
 """The files of an OCI archive by path. Each is a member of the `docker save` archive, or new bytes."""
 
 

@@ -4,8 +4,6 @@ Build arguments travel in the environment, never in argv, which every local user
 python-on-whales' build methods.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Callable, Sequence

@@ -5,20 +5,18 @@ Dockerfile, so it gets a copy of both. Docker's legacy builder reads only the co
 context as an archive. No builder takes other rules for an additional context.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import tarfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path, PurePosixPath
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.plan.build_context.ignore import DockerIgnore
 from forge.plan.build_context.state_folders import ignore_files, without_state
 from forge.plan.interfaces.progress import Cancel
@@ -41,16 +39,14 @@ class Builder(Enum):
     PODMAN = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class BuildInput:
+class BuildInput(Frozen):
     """The last arguments of the build command, and the file that it must get as its input, if any."""
 
     argv: tuple[str, ...]
     stdin: Path = Path(os.devnull)
 
 
-@dataclass(frozen=True, slots=True)
-class _Context:
+class _Context(Frozen):
     """A build context, with the text of the user's ignore file and of one that also excludes the state."""
 
     folder: Path

@@ -1,7 +1,5 @@
 """Build the `docker build` flags for a build's additional contexts, secrets and SSH keys."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

@@ -1,7 +1,5 @@
 """Build a lab's images, in full or by a live update, which appends the changed files as one layer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -24,7 +22,7 @@ from forge.plan.restarts.live_update import (
 from forge.plan.restarts.patch_layer import LayerEntry, NeedsBuild
 from forge.plan.values import Owner
 
-Save = Callable[[str, str, Progress, Cancel], SavedImage]
+type Save = Callable[[str, str, Progress, Cancel], SavedImage]
 """A function that saves an image to an archive, given the image's reference and id."""
 
 

@@ -1,11 +1,9 @@
 """List and remove the caches that all labs on an engine share: registry caches and KIND node images."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
-from dataclasses import dataclass
 
 from forge.errors import OperationFailed, UsageError
+from forge.frozen import Frozen
 from forge.host.engine import Engine, labels, volumes
 from forge.host.images.node_image import COMMENT
 from forge.plan.images.node_images import REPOSITORY
@@ -13,8 +11,7 @@ from forge.plan.images.registries import cached_host
 from forge.plan.services.volumes import CACHE_VOLUMES
 
 
-@dataclass(frozen=True, slots=True)
-class StoredCache:
+class StoredCache(Frozen):
     """The volume of a pull-through registry cache.
 
     Attributes:
@@ -27,8 +24,7 @@ class StoredCache:
     containers: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class StoredNodeImage:
+class StoredNodeImage(Frozen):
     """A cached KIND node image with other images preloaded.
 
     Attributes:

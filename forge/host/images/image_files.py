@@ -1,7 +1,5 @@
 """Read the files of an image through a container that never starts, so the image needs no shell."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import posixpath

@@ -4,8 +4,6 @@ crictl reads a cache, which containerd updates from an event some time after the
 nothing under that name, or the previous image, whose id would keep the old pods running.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from contextlib import suppress

@@ -4,17 +4,15 @@
 saves the image once per cluster, and does not verify the result.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re
 import tomllib
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from typing import IO
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.host.clusters.kind.nodes import Node
 from forge.host.command import CommandOutput
 from forge.host.engine import Engine
@@ -34,8 +32,7 @@ _INSPECT = "crictl images -o json && containerd config dump && ctr --namespace=k
 _BLOB = re.compile(r"^sha256:[0-9a-f]{64}$", re.MULTILINE)
 
 
-@dataclass(frozen=True, slots=True)
-class NodeStore:
+class NodeStore(Frozen):
     """The contents of containerd's store on one KIND node.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Update an image without a rebuild (a live update), by appending the changed files as a layer."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 import stat
@@ -31,7 +29,7 @@ from forge.plan.values import Owner
 MOST_BYTES = 256 * 2**20
 """The most changed bytes in one live update, because its layer is put together in memory."""
 
-LayerBlobs = Callable[[Sequence[str]], list[Descriptor]]
+type LayerBlobs = Callable[[Sequence[str]], list[Descriptor]]
 """A function that returns the OCI descriptors of an image's layers, given their diff ids.
 
 A diff id is the digest of a layer's uncompressed content.

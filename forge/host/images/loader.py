@@ -9,8 +9,6 @@ image's other layers. An image is not saved for nodes that already have the engi
 cached node image.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 import threading

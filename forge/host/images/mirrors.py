@@ -5,8 +5,6 @@ images do not set containerd's `config_path` to their directory, though. Forge t
 restarts containerd, which leaves pods running.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Mapping

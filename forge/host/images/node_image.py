@@ -6,8 +6,6 @@ first boot. An archive keeps the deleted files, owners and capabilities of unpac
 layer would lose, and Forge needs to know nothing about the directory's layout.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -6,8 +6,6 @@ engine reports a failure, the pull is repeated with `docker pull`. Podman and re
 through their command.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Push images with the engine's client, which has the user's registry logins."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ and its containers restarted, so old code is not left running. The exception is 
 parent images. Without it they count as unchanged, so that an image without that record is not rebuilt.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping
 from pathlib import Path

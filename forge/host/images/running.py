@@ -5,8 +5,6 @@ user with a read-only root. Whatever is mounted over a pod's files stays untouch
 service's container gets the files through `docker exec` or `docker cp`.
 """
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """Read key material, and create and remove its directories."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 from collections.abc import Iterable

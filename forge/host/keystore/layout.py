@@ -3,13 +3,12 @@
 It also opens the JSON index records that describe them.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 
+from forge.frozen import Frozen
 from forge.host.keystore.records import AuthorityRecord, LeafRecord, RecordIndex, SecretRecord
 from forge.plan.values import Key, Observed, Owner, Phase
 
@@ -21,8 +20,7 @@ The underscore keeps it from colliding with a secret's folder, whose name is a D
 """
 
 
-@dataclass(frozen=True, slots=True)
-class KeyStoreLayout:
+class KeyStoreLayout(Frozen):
     """The folders of a lab's keys, certificates and secrets.
 
     Attributes:

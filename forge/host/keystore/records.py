@@ -5,22 +5,20 @@ values. Every file that Forge writes has a record, so that removal finds it. If 
 file and its record inconsistent, the resource counts as broken until the next `up`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, fields
 from pathlib import Path
 from typing import Any
 
 from forge import atomic
+from forge.frozen import Frozen
 from forge.host.keystore import disk
 
 VERSION = 1
 
 
-@dataclass(frozen=True, slots=True)
-class AuthorityRecord:
+class AuthorityRecord(Frozen):
     """The index record of a certificate authority.
 
     Attributes:
@@ -52,8 +50,7 @@ class AuthorityRecord:
         return cls(**{**value, "subject": (str(name), organization)})
 
 
-@dataclass(frozen=True, slots=True)
-class LeafRecord:
+class LeafRecord(Frozen):
     """The index record of a leaf certificate. Fields not listed here are as in AuthorityRecord.
 
     Attributes:
@@ -93,8 +90,7 @@ class LeafRecord:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class SecretRecord:
+class SecretRecord(Frozen):
     """The index record of a secret.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Build a `kubernetes` ApiClient for a kubeconfig context, and correct it where it differs from kubectl."""
 
-from __future__ import annotations
-
 import json
 import re
 import ssl

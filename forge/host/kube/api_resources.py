@@ -4,18 +4,16 @@ A type is a plural, singular, kind or short name, optionally followed by version
 match, the first one in discovery order wins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from dataclasses import dataclass
 from functools import cached_property
 from urllib.parse import quote
+
+from forge.frozen import Frozen
 
 CRD = "CustomResourceDefinition"
 
 
-@dataclass(frozen=True, slots=True)
-class ApiResource:
+class ApiResource(Frozen):
     """A Kubernetes resource type: one kind in one API version, with its names and URL paths.
 
     DynamicClient accepts it in place of its own Resource. `group` is empty for the core group, and `listable`

@@ -5,8 +5,6 @@ unless every kind is served by the cluster or defined by a CRD among the objects
 once their CRD is established.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Sequence
@@ -43,7 +41,7 @@ With several API servers, one may lag behind another that has established the CR
 _NOT_SERVED = ("could not find the requested resource", "page not found")
 _SERVER_METADATA = ("managedFields", "uid", "resourceVersion", "creationTimestamp", "generation", "selfLink")
 
-_ObjectKey = tuple[ApiResource, str, str]
+type _ObjectKey = tuple[ApiResource, str, str]
 """The identity of an object: its API resource, namespace and name."""
 
 

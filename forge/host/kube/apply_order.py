@@ -1,7 +1,5 @@
 """Order objects so that their dependencies are applied first and deleted last."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from forge.host.kube.api_resources import BUILTIN, CRD

@@ -1,7 +1,5 @@
 """The Kubernetes client with which Forge applies, reads, watches and deletes objects in one cluster."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial

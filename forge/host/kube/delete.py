@@ -1,7 +1,5 @@
 """Delete objects and their dependents in reverse apply order, and wait until they are gone."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 

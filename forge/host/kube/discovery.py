@@ -1,7 +1,5 @@
 """Look up API resources with the library's discovery, fetching only the groups that a lookup needs."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Build user-facing errors for failed Kubernetes API calls."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from forge.errors import OperationFailed

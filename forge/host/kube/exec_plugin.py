@@ -4,8 +4,6 @@ The library's loader only logs a plugin's failure and continues anonymously, so 
 itself. Errors quote the plugin's stderr and never its stdout.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import math
@@ -13,7 +11,7 @@ import sys
 import threading
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from typing import Any
 
@@ -22,6 +20,7 @@ from kubernetes.config.exec_provider import ExecProvider
 from kubernetes.config.kube_config import ConfigNode
 
 from forge.errors import OperationFailed, ToolMissing
+from forge.frozen import Frozen
 from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 from forge.threads import CallAbandoned, call_until
 
@@ -35,8 +34,7 @@ _VERSIONS = ("client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1
 _MIN_SECRET_LENGTH = 4
 
 
-@dataclass(frozen=True, slots=True)
-class ExecCredential:
+class ExecCredential(Frozen):
     """The credential that a kubeconfig's `exec` plugin printed, as the fields of a kubeconfig user.
 
     `expires_at` is a Unix time in seconds, or infinity if the plugin gave none.

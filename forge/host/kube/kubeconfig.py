@@ -4,17 +4,17 @@ Forge keeps such a copy for each cluster. The `kubernetes` library's KubeConfigM
 cannot produce one, rejects empty files and quotes credentials in its errors.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import Any
 
 import yaml
+
+from forge.frozen import Frozen
 
 _PEM_FILES = ("certificate-authority", "client-certificate", "client-key")
 
@@ -23,8 +23,7 @@ class InvalidKubeconfig(Exception):
     """A kubeconfig is unreadable, incomplete or invalid."""
 
 
-@dataclass(frozen=True, slots=True)
-class KubeContext:
+class KubeContext(Frozen):
     """A kubeconfig context with the fields of its cluster and user."""
 
     context: str

@@ -1,7 +1,5 @@
 """Ownership labels on the Kubernetes objects that Forge creates."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.plan.data_safety.ownership import ENVIRONMENT, ENVIRONMENT_ID, MANAGED, is_owned, owner_labels

@@ -1,7 +1,5 @@
 """List the objects that would be lost if a namespace were deleted."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge.host.kube.api_resources import ApiResource

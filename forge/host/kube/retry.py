@@ -1,16 +1,14 @@
 """Decide which API errors to retry, and for how long."""
 
-from __future__ import annotations
-
 import json
 import random
 import threading
 import time
 from contextlib import suppress
-from dataclasses import dataclass
 
 from kubernetes.client import ApiException
 
+from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
 
 WRITE_BUDGET_S = 120.0
@@ -36,8 +34,7 @@ RetryBudget of zero seconds still allows no retry.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class ApiFailure:
+class ApiFailure(Frozen):
     """A failed request to the Kubernetes API.
 
     Attributes:

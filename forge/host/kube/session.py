@@ -1,7 +1,5 @@
 """Call one cluster through a DynamicClient, with retries, cancellation and credential renewal."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

@@ -1,7 +1,5 @@
 """Read responses that may never end: a followed log, and a watch of pods or Jobs."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator, Mapping

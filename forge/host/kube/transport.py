@@ -4,8 +4,6 @@ Versions 36 and 37 of the library build requests differently, but both pass them
 which this module replaces.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import ssl

@@ -1,7 +1,5 @@
 """Connect to a context of the user's kubeconfig, before the lab has stored its own copy of it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

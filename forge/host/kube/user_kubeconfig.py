@@ -5,8 +5,6 @@ file exists, Forge waits a few seconds and then reports an error. It never remov
 create.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Watch one object with the library's Watch, and read it again whenever the stream ends."""
 
-from __future__ import annotations
-
 import queue
 import threading
 import time

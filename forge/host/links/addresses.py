@@ -1,16 +1,13 @@
 """Read a container's addresses, subnets and gateways from the engine's description of it. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface, ip_network
 
+from forge.frozen import Frozen
 from forge.host.engine.models import ContainerInfo
 
 
-@dataclass(frozen=True, slots=True)
-class NetworkAddress:
+class NetworkAddress(Frozen):
     """One IPv4 or IPv6 address of a container. *gateway* is this machine's address in that subnet."""
 
     network: str

@@ -3,10 +3,7 @@
 `runtime/.links.json` has the `tc` traffic classes, and `runtime/.refusals.json` the rules of `fault refuse`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
@@ -14,12 +11,12 @@ from pydantic import Field, TypeAdapter, ValidationError
 
 from forge import atomic
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.host.links import nft, tc
 from forge.plan.faults.records import HOST
 
 
-@dataclass(frozen=True, slots=True)
-class Applied:
+class Applied(Frozen):
     """The traffic classes that were last set in one container.
 
     Attributes:
@@ -32,8 +29,7 @@ class Applied:
     classes: Annotated[tuple[tc.TrafficClass, ...], Field(alias="lanes")] = ()  # its name in the file
 
 
-@dataclass(frozen=True, slots=True)
-class AppliedRefusal:
+class AppliedRefusal(Frozen):
     """The rules that one `refuse` fault has set in its target's container.
 
     Attributes:
@@ -44,7 +40,7 @@ class AppliedRefusal:
 
     container: str
     run: str = ""
-    callers: nft.Callers = nft.Callers()  # noqa: RUF009 - it is frozen
+    callers: nft.Callers = nft.Callers()
     hits: int = 0
 
 

@@ -1,7 +1,5 @@
 """Apply network faults to the containers of an attached Compose project, which may have several networks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from ipaddress import ip_network
 from pathlib import Path

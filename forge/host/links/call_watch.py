@@ -5,14 +5,13 @@ connection, and the socket tables add the idle ones. The helper deletes its coun
 closes, also if Forge is killed.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import Future, wait
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 
+from forge.frozen import Frozen
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.helper_images import NFT
 from forge.host.engine.models import ContainerInfo
@@ -30,8 +29,7 @@ from forge.threads import in_background, parallel_map
 _WORKERS = 8
 
 
-@dataclass(frozen=True, slots=True)
-class _Reading:
+class _Reading(Frozen):
     """One look into a container. The counts are keyed by the caller's address and the called port."""
 
     sockets: Collection[sockets.TcpSocket] = ()

@@ -5,17 +5,16 @@ after they were applied. A node has drifted if `tc` later prints anything else. 
 parsed into rules, and may differ between versions of iproute2.
 """
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine, EngineError, kernel
 from forge.host.engine.helper_images import NFT, TC
@@ -32,8 +31,7 @@ from forge.plan.interfaces.calls import CallWatch
 from forge.plan.values import Key
 
 
-@dataclass(frozen=True, slots=True)
-class Member:
+class Member(Frozen):
     """A running container of the lab, with its applied and its wanted `tc` traffic classes."""
 
     end: Key

@@ -1,7 +1,5 @@
 """Find the addresses under which a container sees this machine, for faults with the peer `host`."""
 
-from __future__ import annotations
-
 import socket
 
 from forge.errors import UsageError

@@ -5,8 +5,6 @@ no longer tracks the connection, an idle caller waits for ever. So its socket is
 keepalive. If the connection has ended, the target answers with a new reset.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from typing import Final

@@ -3,16 +3,14 @@
 Each fault and each watch has a table of its own in the container's network namespace, so they can overlap.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import shlex
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from typing import Final
 
+from forge.frozen import Frozen
 from forge.host.links.addresses import is_outside
 from forge.probes.exemption import PROBE_PORTS
 
@@ -23,8 +21,7 @@ ACCEPTED: Final = "accepted"
 _TO_PROBE: Final = f"tcp dport >= {PROBE_PORTS[0]}"
 
 
-@dataclass(frozen=True, slots=True)
-class Callers:
+class Callers(Frozen):
     """The source addresses whose connections a `refuse` fault resets and refuses.
 
     Attributes:

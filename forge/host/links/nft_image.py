@@ -1,7 +1,5 @@
 """Open a shell with `nft` and `perl` beside a service's container."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge.host.engine import Engine, kernel

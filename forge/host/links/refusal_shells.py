@@ -4,8 +4,6 @@ Each step of a refusal needs a helper container, whose start takes about a secon
 steps, each through new adapters, so this process keeps a lab's helpers while it watches that lab's calls.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 All rules are in the target's network namespace, so a caller may crash and restart without escaping them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from functools import partial
@@ -25,7 +23,7 @@ from forge.plan.network import sockets
 from forge.plan.values import Key
 from forge.threads import parallel_map
 
-Containers = Sequence[tuple[Key, ContainerInfo]]
+type Containers = Sequence[tuple[Key, ContainerInfo]]
 """A lab's containers, running or not, each with the service or cluster to which it belongs."""
 
 _WORKERS = 8

@@ -8,14 +8,12 @@ Some kernels, such as Ubuntu's 5.15, answer EBUSY while a thread is blocked on t
 that thread. Readers are woken first, because that sends the client no end of file before the reset.
 """
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
 from typing import Final
 
+from forge.frozen import Frozen
 from forge.plan.network import sockets
 from forge.plan.network.sockets import TcpSocket
 
@@ -75,8 +73,7 @@ Run = Callable[[str], str]
 """A function that runs a shell script and returns its output."""
 
 
-@dataclass(frozen=True, slots=True)
-class Resets:
+class Resets(Frozen):
     """The number of connections that were reset, and why others are still open, if any are."""
 
     count: int

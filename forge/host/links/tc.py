@@ -13,14 +13,13 @@ The MAC address is that of the next hop. It therefore covers load-balancer addre
 ranges, tunnels and IPv6, and a packet that passes a gateway node of its own cluster is impaired only once.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import count
 from typing import Final
 
+from forge.frozen import Frozen
 from forge.plan.faults.links import Paths
 from forge.plan.faults.records import HOST
 from forge.plan.impairment import Impairment
@@ -53,8 +52,7 @@ COUNTERS: Final = f"tc -s qdisc show dev {OUT}; tc -s qdisc show dev {IN} 2>/dev
 """A shell script that prints how many packets each `tc` queue of a container has sent and dropped."""
 
 
-@dataclass(frozen=True, slots=True)
-class Interface:
+class Interface(Frozen):
     """A container's addresses on the lab network. A stopped container has at most its static address."""
 
     mac: str = ""
@@ -62,8 +60,7 @@ class Interface:
     ipv6: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class TrafficClass:
+class TrafficClass(Frozen):
     """A `tc` class that impairs the traffic with one peer on one device.
 
     *ipv4* and *ipv6* are u32 selectors, and *queue* is a qdisc with its options.

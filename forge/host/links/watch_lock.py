@@ -4,8 +4,6 @@ They then use their reserved source ports, so that the watch does not take them 
 The sign is a lock on a file, which ends even if Forge is killed.
 """
 
-from __future__ import annotations
-
 import fcntl
 from collections.abc import Iterator
 from contextlib import contextmanager

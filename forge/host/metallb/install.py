@@ -5,8 +5,6 @@ kube-proxy, and then writes Secrets that the kubelet is slow to deliver. So its 
 both are in place. The pool is applied repeatedly, because the webhook's Service lags behind its pod.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Sequence

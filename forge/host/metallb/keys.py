@@ -1,7 +1,5 @@
 """Generate the two Secrets that MetalLB's controller would otherwise write after its start."""
 
-from __future__ import annotations
-
 import base64
 import secrets
 from datetime import UTC, datetime, timedelta

@@ -3,8 +3,6 @@
 Downloads are cached by checksum, so later labs need no network. Cached files are verified on every use.
 """
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Parts are recognized by their role, since names differ between versions. Anything unfamiliar is left alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from copy import deepcopy
 from typing import Any

@@ -11,8 +11,6 @@
 The certificate next to the key distinguishes an accident (only the key is gone) from a reset (both are).
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from pathlib import Path
 

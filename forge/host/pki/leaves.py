@@ -1,7 +1,5 @@
 """Issue, check, renew and remove leaf certificates."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from pathlib import Path

@@ -4,9 +4,6 @@ All keys are ECDSA P-256: clients support it widely, generation takes under a mi
 are cheaper than with RSA.
 """
 
-from __future__ import annotations
-
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from ipaddress import ip_address
@@ -25,10 +22,11 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from forge.frozen import Frozen
 from forge.plan.resources import LeafResource
 
 Key = ec.EllipticCurvePrivateKey
-Subject = tuple[str, str | None]
+type Subject = tuple[str, str | None]
 
 BACKDATED: Final = timedelta(minutes=5)
 """How long before its issue a certificate becomes valid, to allow for clock skew."""
@@ -36,8 +34,7 @@ BACKDATED: Final = timedelta(minutes=5)
 _USAGES: Final = {"server": ExtendedKeyUsageOID.SERVER_AUTH, "client": ExtendedKeyUsageOID.CLIENT_AUTH}
 
 
-@dataclass(frozen=True, slots=True)
-class Certificate:
+class Certificate(Frozen):
     """A parsed X.509 certificate.
 
     `key_id` is the SHA-256 of its public key. `made_at` and `not_after` are the Unix times of its issue and
@@ -52,8 +49,7 @@ class Certificate:
     not_after: float
 
 
-@dataclass(frozen=True, slots=True)
-class Authority:
+class Authority(Frozen):
     """A CA certificate with its private key. issuers: the PEM certificates above it, the root last."""
 
     certificate: Certificate

@@ -5,8 +5,6 @@ half a minute to reach the import that crashes it. The machine's load would not 
 would also prolong the wait for a program that has long been idle.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from pathlib import Path

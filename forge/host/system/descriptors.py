@@ -1,7 +1,5 @@
 """Raise this process's limit of open files, which on macOS is only 256."""
 
-from __future__ import annotations
-
 import resource
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ The psutil library then finds the process that holds it. psutil cannot list rout
 /proc.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterator, Mapping

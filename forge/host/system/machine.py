@@ -1,7 +1,5 @@
 """Resource limits and other host facts for `doctor`. A fact that cannot be read is None."""
 
-from __future__ import annotations
-
 import os
 import platform
 import resource

@@ -3,8 +3,6 @@
 They are imported on first use, because they need asyncio and ssl, which are slow to import.
 """
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ Commands get no shell or terminal. A command that is given clusters reaches them
 kubeconfig, and not through the user's.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Follow a step's command: collect its output, mask secrets, and stop it on cancellation."""
 
-from __future__ import annotations
-
 import signal
 from collections import deque
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """Download files over HTTPS, verify their SHA-256 and cache them by it."""
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 from pathlib import Path

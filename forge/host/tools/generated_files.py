@@ -1,7 +1,5 @@
 """Run a command in a scratch directory, and cache the files that it writes there."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import tempfile

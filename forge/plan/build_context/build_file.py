@@ -1,7 +1,5 @@
 """Parse a Containerfile, to find its parent images, the files it copies, and the RUNs that may read them."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Mapping
@@ -9,14 +7,14 @@ from dataclasses import dataclass, field
 
 from e2b_dockerfile_utils import DockerfileInstruction, ShellLex, parse_dockerfile_ast
 
+from forge.frozen import Frozen
 from forge.plan.build_context.context_copies import ContextCopy, RunCommand
 
 _REFERENCE = re.compile(r"[a-z0-9][a-z0-9._:/-]*(:\w[\w.-]*)?(@sha256:[0-9a-f]{64})?")
 _PATH_WORD = re.compile(r"[\w.*?/-]+")
 
 
-@dataclass(frozen=True, slots=True)
-class BuildFile:
+class BuildFile(Frozen):
     """The parent images and copied context files of a Containerfile's target stage.
 
     They include those of the stages that the target stage uses.

@@ -1,12 +1,11 @@
 """Decide whether a build only copies a context file, or whether a RUN may also process it."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
+from forge.frozen import Frozen
 from forge.plan.build_context.ignore import DockerIgnore
 
 _DEPENDENCY_LISTS = (
@@ -35,8 +34,7 @@ class RunCommand:
         return any(pattern != "*" and fnmatchcase(name, pattern) for pattern in patterns)
 
 
-@dataclass(frozen=True, slots=True)
-class ContextCopy:
+class ContextCopy(Frozen):
     """A path of the build context that a Containerfile reads with COPY, ADD or `RUN --mount=type=bind`.
 
     Attributes:

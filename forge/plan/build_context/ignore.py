@@ -4,23 +4,20 @@ pathspec does the globbing. Docker differs from git in that every pattern is anc
 and `!` can re-include a file inside an excluded directory.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import warnings
-from dataclasses import dataclass
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING
 
+from forge.frozen import Frozen
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
     from pathspec.patterns.gitignore.spec import GitIgnoreSpecPattern
 
 
-@dataclass(frozen=True, slots=True)
-class DockerIgnore:
+class DockerIgnore(Frozen):
     """The rules of a .dockerignore file.
 
     Attributes:

@@ -4,8 +4,6 @@ A build still gets a path inside such a directory if it asks for that path by na
 A general rule such as `!**/*.json`, or `COPY . /app`, gets nothing. No I/O.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,6 @@ Malformed parts are left for kind to report. The exception is a malformed `extra
 gets the cluster's `ports`, which is dropped; validation warns about it.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Mapping
 from copy import deepcopy

@@ -4,14 +4,12 @@ Forge tags its entries with an extension that holds the environment id, which ku
 entries stay, unless `merge_entries` adds one of the same name; `conflicting_entries` finds those beforehand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from forge.plan.values import Owner
 
-KubeconfigDocument = dict[str, Any]
+type KubeconfigDocument = dict[str, Any]
 EXTENSION: Final = "dev.praxis.forge"
 _LISTS: Final = (("clusters", "cluster"), ("users", "user"), ("contexts", "context"))
 

@@ -4,8 +4,6 @@ An embedded cluster implements IPAddressPool and L2Advertisement itself, so it n
 schemas nor its webhook.
 """
 
-from __future__ import annotations
-
 from forge.plan.objects import Object
 
 NAMESPACE = "metallb-system"

@@ -4,8 +4,6 @@ Under Compose, another project name means other containers and volumes. In Forge
 So a lab records the project name with which it started, and each command compares that with its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from forge.errors import UsageError

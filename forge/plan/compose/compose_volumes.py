@@ -8,8 +8,6 @@ Release 0.9.0 and earlier ones did not refuse this. Their volumes may hold the d
 names that were never recorded. Such a volume stays shared, because nobody can separate its data any more.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ One replica of `web` is called `web`, and two are `web-1` and `web-2`. So a chan
 every container, and a run that covers only some services must still remove the old ones.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 

@@ -4,13 +4,12 @@ A command makes one policy. The policy refuses a whole plan before anything chan
 each single deletion, because some values exist only during a run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from forge.errors import NotOurs, UsageError
+from forge.frozen import Frozen
 from forge.plan.values import Change, Key, Plan
 
 FLAG: Final = "--delete-data"
@@ -29,8 +28,7 @@ It may delete data, because the sweep deletes only what it created; see forge/fa
 _EXIST_TO_DELETE: Final = frozenset({DOWN, CLUSTER_DELETE, POWER_LOSS, SWEEP})
 
 
-@dataclass(frozen=True, slots=True)
-class Deletion:
+class Deletion(Frozen):
     """A resource, Kubernetes object or file that a command is about to delete or replace.
 
     Attributes:
@@ -59,8 +57,7 @@ class DeletionRefused(UsageError):
         self.name = name
 
 
-@dataclass(frozen=True, slots=True)
-class DeletionPolicy:
+class DeletionPolicy(Frozen):
     """Decides which deletions a command may make.
 
     Attributes:

@@ -1,19 +1,16 @@
 """Types and path helpers to find the host folders that services can write to. No I/O."""
 
-from __future__ import annotations
-
 import posixpath
-from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from forge.frozen import Frozen
 from forge.plan.values import Owner
 from forge.spec.services import Service
 
 LAB_FOLDER = "."
 
 
-@dataclass(frozen=True, slots=True)
-class FolderWriter:
+class FolderWriter(Frozen):
     """A running container or process, and a path on this machine to which it has write access.
 
     Attributes:

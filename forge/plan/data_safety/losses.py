@@ -1,13 +1,12 @@
 """Describe the data that each change of a plan deletes. The deletion policy allows only these losses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import chain
 from pathlib import PurePosixPath
 from typing import Final
 
+from forge.frozen import Frozen
 from forge.plan.objects import FILE, ObjectRef, StepOutput
 from forge.plan.resources import ServiceResource
 from forge.plan.runtimes import traits_of
@@ -26,8 +25,7 @@ _RENDERING_STEPS: Final = ("-template-file", "-kubeconfig")
 _SHOWN_FILES: Final = 3
 
 
-@dataclass(frozen=True, slots=True)
-class Loss:
+class Loss(Frozen):
     """Data that a change deletes.
 
     Attributes:

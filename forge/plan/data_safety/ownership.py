@@ -1,7 +1,5 @@
 """The labels that mark a Kubernetes object as belonging to a lab."""
 
-from __future__ import annotations
-
 from forge.plan.objects import Object
 from forge.plan.values import Owner
 

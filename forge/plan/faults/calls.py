@@ -3,13 +3,12 @@
 All names are fault targets: a service or a cluster, a workload as CLUSTER/NAMESPACE/KIND/NAME, or HOST.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from forge.frozen import Frozen
 from forge.plan.faults import records
 
 HOST: Final = str(records.HOST)
@@ -25,8 +24,7 @@ class Call:
     port: int
 
 
-@dataclass(frozen=True, slots=True)
-class CallActivity:
+class CallActivity(Frozen):
     """What is known of one `Call`.
 
     Attributes:
@@ -44,8 +42,7 @@ class CallActivity:
     is_as_host: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class CallSnapshot:
+class CallSnapshot(Frozen):
     """All calls since a watch began, without health checks and a target's calls to itself.
 
     Attributes:
@@ -70,8 +67,7 @@ def combined(parts: Iterable[CallSnapshot]) -> CallSnapshot:
     return whole
 
 
-@dataclass(frozen=True, slots=True)
-class Sighting:
+class Sighting(Frozen):
     """A sign of one call in one look: an open connection, a closed one, or counted packets.
 
     Attributes:

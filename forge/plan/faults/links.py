@@ -4,14 +4,13 @@ They combine the declared links with the active network faults. The links come f
 from forge.yaml, so a fault never applies an edit that `up` has not applied.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import astuple, dataclass, field, replace
 from typing import Final
 
 from forge.errors import ToolMissing
+from forge.frozen import Frozen
 from forge.plan.faults.records import HOST, Direction, Fault, FaultMode
 from forge.plan.impairment import CLEAR, Impairment, LinkResource
 from forge.plan.values import Change, Desired, Key, Recorded, RecordPhase
@@ -36,15 +35,14 @@ OTHERS: Final = Key("service", "*")
 Examples are the containers of `compose run`, and those of other projects on the same network.
 """
 
-Paths = Mapping[tuple[Key, Key], Impairment]
+type Paths = Mapping[tuple[Key, Key], Impairment]
 """A map from (sender, receiver) to the delay, loss and rate limit of the traffic in that direction.
 
 Directions with normal traffic are left out.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Refusal:
+class Refusal(Frozen):
     """A `refuse` fault on a service, which resets and refuses the connections that its peers open to it.
 
     Attributes:

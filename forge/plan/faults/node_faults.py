@@ -3,8 +3,6 @@
 Forge undoes a fault on a pod by running commands on the pod's node, which must be back for that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ An open connection is found in the callee's table. A closed one stays for a minu
 that closed first. If that is the caller, its table may name a Service instead of a pod.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import product
@@ -16,7 +14,7 @@ from forge.plan.network import sockets
 from forge.plan.network.sockets import TcpSocket
 from forge.plan.objects import Object
 
-Endpoint = tuple[str, int]
+type Endpoint = tuple[str, int]
 
 
 def target_of(cluster: str, pod: Object) -> str:

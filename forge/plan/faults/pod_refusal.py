@@ -4,8 +4,6 @@ The rules lie in the filter table of each target pod's node, because REJECT work
 pod's address and not its device, which a node's own call through a Service does not have yet at that point.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from ipaddress import ip_address, ip_network
 

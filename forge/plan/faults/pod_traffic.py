@@ -8,13 +8,12 @@ Each fault has two chains of its own, so several faults overlap, and each ends w
 pod_refusal.py has the rules of `fault refuse`.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import product
 from typing import Final
+
+from forge.frozen import Frozen
 
 API_SERVER: Final = "api"
 """The name that stands for a cluster's API server as the peer of a network fault, as in `east/api`."""
@@ -26,8 +25,7 @@ Without them, the node could not reach the pod, and the kubelet's probes would f
 """
 
 
-@dataclass(frozen=True, slots=True)
-class PodPlace:
+class PodPlace(Frozen):
     """A running pod, with its node and its IPv4 and IPv6 addresses."""
 
     namespace: str
@@ -37,8 +35,7 @@ class PodPlace:
     addresses: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class PodTraffic:
+class PodTraffic(Frozen):
     """A network fault between pods: its direction and packet loss, and the pods that its rules cover.
 
     Attributes:
@@ -105,8 +102,7 @@ class PodTraffic:
         ]
 
 
-@dataclass(frozen=True, slots=True)
-class PodRoute:
+class PodRoute(Frozen):
     """A node's route to one pod: the pod's veth device, and the source address of the kubelet's probes."""
 
     device: str

@@ -18,13 +18,12 @@ A fault is recorded, with the data needed to undo it, before it is injected. An 
 restored like any other, and restoring a target that never stopped changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 from typing import Final
 
+from forge.frozen import Frozen
 from forge.plan.faults.pod_traffic import PodTraffic
 from forge.plan.impairment import CLEAR, Impairment
 from forge.plan.values import Change, Desired, Key, Need, Verb
@@ -80,8 +79,7 @@ class Direction(StrEnum):
     IN = "in"
 
 
-@dataclass(frozen=True, slots=True)
-class Traffic:
+class Traffic(Frozen):
     """The effect of a network fault on the traffic between its target and the target's peers.
 
     It applies in addition to any declared links. A `refuse` fault impairs no packets, and so has no paths.
@@ -133,8 +131,7 @@ POD: Final = "Pod"
 _NODE_WORDS: Final = ("node", "nodes", "no")
 
 
-@dataclass(frozen=True, slots=True)
-class FaultTarget:
+class FaultTarget(Frozen):
     """The service, cluster, node or Kubernetes workload at which a fault is aimed.
 
     A node and a workload set `cluster`. Only a workload sets `kind` and `namespace`, where None matches any
@@ -193,16 +190,14 @@ def _kind(word: str) -> str:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerRun:
+class ContainerRun(Frozen):
     """One run of a container: its id, and its start in Unix seconds on the engine's clock."""
 
     id: str
     started_at: float
 
 
-@dataclass(frozen=True, slots=True)
-class Fault:
+class Fault(Frozen):
     """The record of an active fault, with the data that is needed to undo it.
 
     A target may have several faults with `traffic`. Their names are MODE[-DIRECTION]:TARGET[:PEERS], such as

@@ -1,7 +1,5 @@
 """Say why an image must be built again, and which running services that would replace."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from forge.errors import UsageError

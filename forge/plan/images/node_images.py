@@ -4,8 +4,6 @@ A cached node image is the cluster's own node image, with the images that it loa
 saves time: every load is still compared with the engine's image, and sent again if it differs.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Choose the one platform for which an image is pulled, built and run."""
 
-from __future__ import annotations
-
 from forge.plan.interfaces.resource_kind import PlanContext
 from forge.spec.images import Image
 

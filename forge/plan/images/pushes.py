@@ -3,8 +3,6 @@
 This uses Forge's own records, because querying a registry may need a login.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from forge.plan.resources import LoadResource

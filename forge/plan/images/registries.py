@@ -4,13 +4,11 @@ Each lab runs its own registry containers, so they are started, checked and remo
 login stays in the lab that gave it. Only the caches' volumes are shared, which Distribution supports.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
-from dataclasses import dataclass
 from typing import Any
 
+from forge.frozen import Frozen
 from forge.plan.network.host_ports import port_bindings
 from forge.plan.resources import RegistryRoute
 from forge.plan.runtimes import traits_of
@@ -56,8 +54,7 @@ class CacheVolume(Volume):
     engine_name: str
 
 
-@dataclass(frozen=True, slots=True)
-class LocalRegistry:
+class LocalRegistry(Frozen):
     """The addresses of the lab's own image registry.
 
     Attributes:

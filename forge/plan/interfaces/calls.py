@@ -1,7 +1,5 @@
 """Interface for observing who calls whom in a lab."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from forge.plan.faults.calls import CallSnapshot

@@ -1,12 +1,11 @@
 """Interfaces for managing clusters, their images and their load balancers."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Final, Protocol
 
+from forge.frozen import Frozen
 from forge.plan.facts import ClusterAddresses
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.node_control import NodeControl
@@ -29,8 +28,7 @@ NODE_IS_PAUSED: Final = "FG0796"
 """The code of the error for a fault that cannot be injected or undone on a paused node."""
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterAccess:
+class ClusterAccess(Frozen):
     """Connection details of a cluster.
 
     Attributes:
@@ -49,8 +47,7 @@ class ClusterAccess:
     identity: str = field(default="", compare=False)
 
 
-@dataclass(frozen=True, slots=True)
-class NodeAccess:
+class NodeAccess(Frozen):
     """A cluster's node, and the way to run commands on it.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Interface to the running containers of services and of pods on KIND nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """Interface to the storage behind named volumes. A volume with a size is a disk: a file system of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
 from typing import Protocol

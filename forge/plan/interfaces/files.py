@@ -1,7 +1,5 @@
 """Interface to the files in an environment's root and state directory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Protocol

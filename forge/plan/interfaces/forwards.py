@@ -1,7 +1,5 @@
 """Interface to the processes that forward ports of this machine to Services."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Protocol
 

@@ -1,12 +1,11 @@
 """Interface to the runtime that hosts networks and services: a container engine or the embedded one."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.plan.interfaces.disks import Disks
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.network.listeners import Listener
@@ -27,8 +26,7 @@ if TYPE_CHECKING:
 LINES_LOST = "[lines lost: the log was rotated before they were read]"
 
 
-@dataclass(frozen=True, slots=True)
-class PortHolder:
+class PortHolder(Frozen):
     """The container or process that listens on a host port.
 
     Attributes:
@@ -44,8 +42,7 @@ class PortHolder:
     key: Key | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class NetworkUsage:
+class NetworkUsage(Frozen):
     """The subnets and ports that are already in use on the host, as `Host.survey` found them.
 
     `subnets` maps each CIDR to a description of its user: a route, an engine network or a lab. `ports` has
@@ -74,8 +71,7 @@ class LogLine:
     run: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceCommand:
+class ServiceCommand(Frozen):
     """A command line for this machine that runs a command with a service's environment and mounts."""
 
     argv: tuple[str, ...]
@@ -83,8 +79,7 @@ class ServiceCommand:
     cwd: str
 
 
-@dataclass(frozen=True, slots=True)
-class CommandSettings:
+class CommandSettings(Frozen):
     """The settings that `exec` and `run` override for one command in a service."""
 
     env: Mapping[str, Secret] = field(default_factory=dict)
@@ -95,8 +90,7 @@ class CommandSettings:
 AS_SERVICE = CommandSettings()
 
 
-@dataclass(frozen=True, slots=True)
-class EngineMachine:
+class EngineMachine(Frozen):
     """A VM or remote machine that runs the containers.
 
     Attributes:

@@ -1,16 +1,13 @@
 """Interface to Forge's record of Jobs that Kubernetes deletes after they finish."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
+from forge.frozen import Frozen
 from forge.plan.objects import Object
 
 
-@dataclass(frozen=True, slots=True)
-class SeenJob:
+class SeenJob(Frozen):
     """The last seen state of a Kubernetes Job, kept because Kubernetes may delete a finished Job.
 
     Attributes:

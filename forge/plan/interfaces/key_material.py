@@ -1,7 +1,5 @@
 """Interface to the certificates and generated secrets stored on disk."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Protocol
 

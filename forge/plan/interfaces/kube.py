@@ -1,12 +1,10 @@
 """Interface to the Kubernetes API of one cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
@@ -24,8 +22,7 @@ FORBIDDEN = "FG0755"
 """The error code of a request that the cluster does not authorize."""
 
 
-@dataclass(frozen=True, slots=True)
-class LogQuery:
+class LogQuery(Frozen):
     """A request for part of a container's log.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Interface for impairing the traffic between a lab's clusters and services."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol

@@ -1,16 +1,13 @@
 """Interface for faults on the nodes of a kind cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Protocol
 
+from forge.frozen import Frozen
 from forge.plan.faults.records import ContainerRun, FaultMode
 
 
-@dataclass(frozen=True, slots=True)
-class NodeContainer:
+class NodeContainer(Frozen):
     """The container of a node.
 
     Attributes:

@@ -1,17 +1,14 @@
 """Interface for dropping, refusing and observing the traffic of pods on a kind cluster's nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from typing import Protocol
 
+from forge.frozen import Frozen
 from forge.plan.faults.pod_traffic import PodPlace, PodRoute, PodTraffic
 from forge.plan.network.sockets import TcpSocket
 
 
-@dataclass(frozen=True, slots=True)
-class NodeRoutes:
+class NodeRoutes(Frozen):
     """One node's routes to the pods that a network fault targets, and any obstacle to firewall rules.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Cancellation and progress callbacks for long-running calls."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 
@@ -14,5 +12,5 @@ class Cancel(Protocol):
     def wait(self, timeout: float | None = None) -> bool: ...
 
 
-Progress = Callable[[str], None]
+type Progress = Callable[[str], None]
 """Receives a short progress message, such as `pulling, 12 of 40 MB`."""

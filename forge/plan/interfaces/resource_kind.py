@@ -4,13 +4,12 @@ Kinds are modules in forge/kinds, registered in forge/catalog.py. They do not ob
 once for all kinds, because one engine query is faster than many.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
+from forge.frozen import Frozen
 from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.clusters import Balancers, Clusters, Images
@@ -32,8 +31,7 @@ if TYPE_CHECKING:  # importing the pydantic models is slow
     from forge.spec.model import Environment
 
 
-@dataclass(frozen=True, slots=True)
-class PlanContext:
+class PlanContext(Frozen):
     """Inputs for computing the desired state.
 
     Attributes:
@@ -61,8 +59,7 @@ class PlanContext:
         return traits_of(self.runtime)
 
 
-@dataclass(frozen=True, slots=True)
-class ApplyResult:
+class ApplyResult(Frozen):
     """The result of applying a resource, to be stored in the state file as a `Recorded`.
 
     Attributes:
@@ -83,8 +80,7 @@ class ApplyResult:
     edits: tuple[CommandEdit, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class ApplyIntent:
+class ApplyIntent(Frozen):
     """The Kubernetes objects, Helm releases and outputs that a resource may have created in a cluster.
 
     They are recorded before they are created, so that they can be cleaned up after a failure. `cluster` is
@@ -97,8 +93,7 @@ class ApplyIntent:
     outputs: tuple[StepOutput, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class ApplyContext:
+class ApplyContext(Frozen):
     """Adapters, callbacks and recorded state for applying or removing one resource.
 
     Attributes:

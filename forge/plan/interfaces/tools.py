@@ -1,19 +1,16 @@
 """Interface for the external commands and HTTP requests that steps use."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.progress import Cancel, Progress
 
 
-@dataclass(frozen=True, slots=True)
-class CommandResult:
+class CommandResult(Frozen):
     """A finished command.
 
     Attributes:
@@ -43,8 +40,7 @@ class CommandResult:
         return self.output
 
 
-@dataclass(frozen=True, slots=True)
-class HttpResponse:
+class HttpResponse(Frozen):
     """An HTTP response, or status 0 with `error` if the request failed."""
 
     status: int

@@ -14,14 +14,13 @@ The embedded runtime uses a loopback range, 127.x.0.0/16, split into sixteen /20
     the rest   one per cluster, see `block_layout`
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from ipaddress import IPv4Address, IPv4Network, ip_network
 
 from forge.errors import OperationFailed, UsageError
+from forge.frozen import Frozen
 from forge.plan.network.pools import PoolRequest, assign_pools
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Allocation
@@ -46,8 +45,7 @@ Half are for pods, which is far more than one machine runs.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class AllocationRequest:
+class AllocationRequest(Frozen):
     """A lab's request for a subnet, service IP addresses and load-balancer pools.
 
     Attributes:
@@ -133,8 +131,7 @@ def service_range(runtime: str, subnet: str) -> Iterator[IPv4Address]:
     return (network[i] for i in range(quarter, 2 * quarter))
 
 
-@dataclass(frozen=True, slots=True)
-class BlockLayout:
+class BlockLayout(Frozen):
     """The addresses within an embedded cluster's /20: API server, node, Service CIDR and pod CIDR.
 
     The load-balancer pool lies between the two CIDRs.

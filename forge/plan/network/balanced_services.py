@@ -1,15 +1,12 @@
 """Read the addresses of a cluster's LoadBalancer Services from their objects. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.plan.objects import Object
 
 
-@dataclass(frozen=True, slots=True)
-class BalancedService:
+class BalancedService(Frozen):
     """A Service of type LoadBalancer. `addresses` is empty while it waits for one."""
 
     cluster: str

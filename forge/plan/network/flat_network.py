@@ -6,8 +6,6 @@ A CIDR is stable while its cluster remains in forge.yaml. That includes a cluste
 network, because a change of its CIDRs would make `up` replace the cluster.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace

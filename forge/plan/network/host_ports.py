@@ -1,7 +1,5 @@
 """List a lab's host ports, and pick the automatic ones, which the state then records for reuse."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace

@@ -1,17 +1,14 @@
 """Derive addresses and warnings from the ports on which a service really listens. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.plan.resources import PortBinding, ServiceResource
 
 DOES_NOT_LISTEN = "it does not listen on its published port"
 
 
-@dataclass(frozen=True, slots=True)
-class Listener:
+class Listener(Frozen):
     """A TCP socket on which a service accepts connections.
 
     Attributes:
@@ -97,8 +94,7 @@ def main_port(ports: Sequence[PortBinding], preferred: Sequence[str]) -> PortBin
     return ports[0] if len(ports) == 1 else None
 
 
-@dataclass(frozen=True, slots=True)
-class OutsiderUse:
+class OutsiderUse(Frozen):
     """The clients that have connected to an outside program which holds a service's port on localhost.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Keep the traffic within a lab away from an HTTP proxy that its services are given."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address

@@ -4,19 +4,17 @@ A pool is a list of ranges, written `first-last`. It keeps its addresses until i
 Services and captures hold them. It grows by further ranges, and shrinks from its end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from ipaddress import IPv4Address
 
 from forge.errors import UsageError
+from forge.frozen import Frozen
 
-Pool = tuple[str, ...]
+type Pool = tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class PoolRequest:
+class PoolRequest(Frozen):
     """The pools that a lab asks for.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Find a server's listening ports and inbound connections among its TCP sockets. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from ipaddress import ip_address
 from typing import Final

@@ -5,8 +5,6 @@ also exits now and then, for example until its database is up. So one exit is no
 and so are three long runs of about the same duration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from forge.plan.values import EndedRun

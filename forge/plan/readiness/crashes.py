@@ -1,17 +1,14 @@
 """Distinguish the services that crashed from those that Forge stopped or restarted."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.plan.readiness.lifetimes import EXITED, REPEAT_FAILED
 from forge.plan.readiness.states import Program, judge, service_state
 from forge.plan.values import Observed, Phase
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceRun:
+class ServiceRun(Frozen):
     """A service's observed state at one moment, and whether a fault or a command explains an outage.
 
     Attributes:

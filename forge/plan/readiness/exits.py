@@ -1,7 +1,5 @@
 """Find the services that exited between two observations of a lab, for `logs --follow`. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from forge.plan.values import Observed, Phase

@@ -9,8 +9,6 @@ Like `docker compose up -d`, a plain `up` repeats a one-off that nothing waits f
 fails. `status` and `up --wait` report the failure, unless `job: true` says that the first run was enough.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 

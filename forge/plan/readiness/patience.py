@@ -1,11 +1,10 @@
 """Decide how long a run waits for a program that is not ready, and when its failure is certain."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from enum import Enum, auto
 
+from forge.frozen import Frozen
 from forge.plan.readiness.states import Cause, State, Verdict
 
 PATIENCE_S = 60.0
@@ -17,8 +16,7 @@ SHORT_PATIENCE_S = 10.0
 """The seconds that `up` waits for a service or workload that it has not changed to become ready."""
 
 
-@dataclass(frozen=True, slots=True)
-class Expectation:
+class Expectation(Frozen):
     """How long a run waits for a program, and what happens if the program does not become ready.
 
     Attributes:

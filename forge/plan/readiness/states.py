@@ -4,13 +4,12 @@ This is the only place that decides it. A program is ready only once it has been
 of waiting could show that, the program is "not judged", which does not fail the run.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import Enum, IntEnum, StrEnum, auto
 
+from forge.frozen import Frozen
 from forge.plan.readiness.crash_loops import SLOW_START_S, crash_period_s, survival_s
 from forge.plan.values import EndedRun, Observed, Phase
 
@@ -71,8 +70,7 @@ class Probe(Enum):
     EXHAUSTED = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerState:
+class ContainerState(Frozen):
     """The observed state of a service, or of one container of a pod, as input for judging readiness.
 
     Attributes:
@@ -107,8 +105,7 @@ class ContainerState:
         return needs_uptime and now < self.started_at + (1 + _MAX_LOST_UPTIMES) * MIN_UPTIME_S
 
 
-@dataclass(frozen=True, slots=True)
-class Verdict:
+class Verdict(Frozen):
     """Whether a program is ready, and if not, why.
 
     Attributes:
@@ -140,8 +137,7 @@ class Verdict:
         return self.cause >= Cause.CRASHED
 
 
-@dataclass(frozen=True, slots=True)
-class Program:
+class Program(Frozen):
     """The observed state of a service or workload, as input for `judge`.
 
     Attributes:

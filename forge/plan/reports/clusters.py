@@ -1,14 +1,10 @@
 """The rows of `cluster list`."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
-
+from forge.frozen import Frozen
 from forge.plan.values import Observed
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterSummary:
+class ClusterSummary(Frozen):
     """A cluster's live state, connection details (empty if unavailable) and load-balancer pool."""
 
     name: str

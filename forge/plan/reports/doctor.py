@@ -1,11 +1,9 @@
 """The checks of `doctor`: compare host facts with a lab's requirements and suggest fixes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 
+from forge.frozen import Frozen
 from forge.plan.faults.links import MODULES_FIX, NETEM
 from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import ImageResource, PullPolicy
@@ -21,8 +19,7 @@ class Severity(StrEnum):
     ERROR = "error"
 
 
-@dataclass(frozen=True, slots=True)
-class DoctorFinding:
+class DoctorFinding(Frozen):
     """The result of one host check. `fix` is empty when it passed."""
 
     check: str
@@ -31,8 +28,7 @@ class DoctorFinding:
     fix: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class HostFacts:
+class HostFacts(Frozen):
     """The measurements of the host that `doctor` checks. Unless noted, None means that a value is unknown.
 
     Attributes:
@@ -75,8 +71,7 @@ class HostFacts:
     refusals: ProbeResult | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class HostRequirements:
+class HostRequirements(Frozen):
     """The host resources that a lab needs. `memory` is in bytes, and counts only what is not yet running.
 
     Attributes:

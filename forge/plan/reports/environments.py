@@ -1,11 +1,9 @@
 """Summaries of the environments on a host, including orphaned ones."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 
+from forge.frozen import Frozen
 from forge.plan.values import Owner
 
 
@@ -25,8 +23,7 @@ class EnvironmentStatus(StrEnum):
     UNKNOWN = "unknown"
 
 
-@dataclass(frozen=True, slots=True)
-class EnvironmentSummary:
+class EnvironmentSummary(Frozen):
     """One lab's row in the output of `praxis-forge ls`.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Estimate a lab's memory use. A cluster's share includes a few small pods; manifests are not read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

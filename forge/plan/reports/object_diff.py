@@ -1,14 +1,12 @@
 """Field-level differences between Kubernetes objects, with possible secrets masked."""
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Key, Verb
 from forge.spec.redaction.plain import doubtful_arguments, is_plain_setting
@@ -29,8 +27,7 @@ _ARGUMENT = re.compile(r"(.*\.(?:args|command))\[([0-9]+)\]")
 _SHORTEST_SUBSTRING = 4
 
 
-@dataclass(frozen=True, slots=True)
-class FieldChange:
+class FieldChange(Frozen):
     """One changed field of an object. `before` or `after` is None if the field is absent on that side."""
 
     path: str
@@ -38,8 +35,7 @@ class FieldChange:
     after: object
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectDiff:
+class ObjectDiff(Frozen):
     """A preview of the change that the step `key` would make to one Kubernetes object.
 
     If `ref` is None, `note` says what cannot be previewed.

@@ -1,12 +1,11 @@
 """Progress events, timings and the outcome of applying a plan."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Verb
 
@@ -32,8 +31,7 @@ class ActionEventType(StrEnum):
     STOPPED = "stopped"
 
 
-@dataclass(frozen=True, slots=True)
-class ActionEvent:
+class ActionEvent(Frozen):
     """A progress event of one action of a plan.
 
     `at` is in seconds since the run began. `text` is the progress, the reason for a wait, or the failure.
@@ -46,8 +44,7 @@ class ActionEvent:
     text: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class ActionTiming:
+class ActionTiming(Frozen):
     """When an action started, was applied and finished its readiness wait, in seconds since the run began.
 
     Attributes:
@@ -64,8 +61,7 @@ class ActionTiming:
         return self.ended - self.started
 
 
-@dataclass(frozen=True, slots=True)
-class RunOutcome:
+class RunOutcome(Frozen):
     """The result of applying a plan: which actions succeeded, failed or were skipped, and their timings.
 
     Attributes:

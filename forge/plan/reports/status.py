@@ -1,12 +1,11 @@
 """Compute `status`: the desired, recorded and live state of each resource, and its drift."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.plan.captures import describe_moves
 from forge.plan.faults.records import Fault
 from forge.plan.images.build_inputs import changed_inputs_text
@@ -33,8 +32,7 @@ class Health(StrEnum):
     NONE = "none"
 
 
-@dataclass(frozen=True, slots=True)
-class WorkloadStatus:
+class WorkloadStatus(Frozen):
     """A workload, Job or bare pod, with the numbers of `kubectl get`.
 
     Attributes:
@@ -52,8 +50,7 @@ class WorkloadStatus:
     created_at: float
 
 
-@dataclass(frozen=True, slots=True)
-class HealthReport:
+class HealthReport(Frozen):
     """The result of checking one resource's health once.
 
     Attributes:
@@ -80,8 +77,7 @@ class HealthReport:
         return cls(None, remarks, is_judged=False)
 
 
-@dataclass(frozen=True, slots=True)
-class ResourceStatus:
+class ResourceStatus(Frozen):
     """One row of `status`: a resource's desired, recorded and live state, its health and its drift.
 
     A state is None if it is absent. `drift` has one message for each difference between the states. For a
@@ -114,8 +110,7 @@ class ResourceStatus:
         return not self.drift and self.health is not Health.UNHEALTHY
 
 
-@dataclass(frozen=True, slots=True)
-class LabStatus:
+class LabStatus(Frozen):
     """The status of a whole lab.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Wording that plans and progress messages share."""
 
-from __future__ import annotations
-
 from forge.plan.values import Condition, Need
 
 

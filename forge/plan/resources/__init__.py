@@ -86,7 +86,7 @@ __all__ = [
 
 Resource = NetworkResource | ImageResource | ServiceResource | DiskResource
 
-LabResource = (
+type LabResource = (
     ClusterResource
     | ForwardResource
     | BalancerResource

@@ -1,12 +1,11 @@
 """The desired settings of clusters, their load balancers and their stack steps, as dataclasses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
+from forge.frozen import Frozen
 from forge.plan.resources.fields import HASHED_IF_SET
 
 if TYPE_CHECKING:
@@ -21,8 +20,7 @@ class Driver(StrEnum):
     EXISTING = "existing"
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterResource:
+class ClusterResource(Frozen):
     """The desired settings of a Kubernetes cluster.
 
     A field marked with a driver, such as (KIND), is used only by that driver.
@@ -58,8 +56,7 @@ class ClusterResource:
     loads: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
 
 
-@dataclass(frozen=True, slots=True)
-class PinnedFile:
+class PinnedFile(Frozen):
     """The location of a manifest file: a URL with its `sha256` checksum, or an absolute path."""
 
     url: str | None = None
@@ -67,8 +64,7 @@ class PinnedFile:
     sha256: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class BalancerResource:
+class BalancerResource(Frozen):
     """A cluster's load balancer.
 
     Attributes:
@@ -82,8 +78,7 @@ class BalancerResource:
     more_pools: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
 
 
-@dataclass(frozen=True, slots=True)
-class StepResource:
+class StepResource(Frozen):
     """A stack step in one cluster. Its templates stay unrendered until the values they read exist.
 
     Attributes:

@@ -1,15 +1,13 @@
 """Certificate authorities, certificates and generated secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from forge.frozen import Frozen
 from forge.plan.resources.fields import HASHED_IF_SET
 
 
-@dataclass(frozen=True, slots=True)
-class AuthorityResource:
+class AuthorityResource(Frozen):
     """A certificate authority.
 
     Attributes:
@@ -28,8 +26,7 @@ class AuthorityResource:
     path_length: int = field(default=0, metadata=HASHED_IF_SET)
 
 
-@dataclass(frozen=True, slots=True)
-class LeafResource:
+class LeafResource(Frozen):
     """The desired settings of a TLS certificate that one of the lab's CAs signs.
 
     Forge writes tls.crt, tls.key (0600) and ca.crt into `directory`, an absolute path.
@@ -51,8 +48,7 @@ class LeafResource:
     reads: tuple[tuple[str, ...], ...] = field(default=(), metadata=HASHED_IF_SET)
 
 
-@dataclass(frozen=True, slots=True)
-class LeafSecretResource:
+class LeafSecretResource(Frozen):
     """A Kubernetes Secret into which Forge writes one of the lab's certificates and its key.
 
     `leaf` is the certificate's name. If `authority_format` is set, it is the name of a certificate authority
@@ -67,8 +63,7 @@ class LeafSecretResource:
     metadata: Mapping[str, Mapping[str, str]] | None = field(default=None, metadata=HASHED_IF_SET)
 
 
-@dataclass(frozen=True, slots=True)
-class SecretResource:
+class SecretResource(Frozen):
     """A generated secret of `bytes` random bytes, encoded as `raw`, `hex` or `base64`."""
 
     name: str

@@ -1,7 +1,5 @@
 """Field metadata and the wrapper for sensitive values, which all resources share."""
 
-from __future__ import annotations
-
 HASHED_IF_SET = {"hashed_if_set": True}
 """Dataclass field metadata that leaves a field out of the configuration hash while it has its default.
 

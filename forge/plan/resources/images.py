@@ -1,12 +1,11 @@
 """Images, their builds, and their loading into clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
+from forge.frozen import Frozen
 from forge.plan.resources.fields import HASHED_IF_SET, NOT_HASHED, Secret
 
 if TYPE_CHECKING:
@@ -20,8 +19,7 @@ class PullPolicy(StrEnum):
     NEVER = "never"
 
 
-@dataclass(frozen=True, slots=True)
-class LiveRule:
+class LiveRule(Frozen):
     """A rule that copies edited source files into an image instead of building it again.
 
     Attributes:
@@ -42,8 +40,7 @@ class LiveRule:
     ignores_runs: bool = field(default=False, metadata=NOT_HASHED)
 
 
-@dataclass(frozen=True, slots=True)
-class LiveSources:
+class LiveSources(Frozen):
     """An image build's inputs, split into the files that a live update can copy and everything else.
 
     Attributes:
@@ -60,8 +57,7 @@ class LiveSources:
     copies: tuple[ContextCopy, ...] = field(default=(), metadata=NOT_HASHED)
 
 
-@dataclass(frozen=True, slots=True)
-class BuildCredential:
+class BuildCredential(Frozen):
     """A secret or an SSH key that a build may mount.
 
     Attributes:
@@ -74,8 +70,7 @@ class BuildCredential:
     value: Secret | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class BuildRecipe:
+class BuildRecipe(Frozen):
     """Inputs of an image build.
 
     Attributes:
@@ -106,8 +101,7 @@ class BuildRecipe:
     state_dir: str | None = field(default=None, repr=False, metadata=NOT_HASHED)
 
 
-@dataclass(frozen=True, slots=True)
-class ImageResource:
+class ImageResource(Frozen):
     """A container image.
 
     Attributes:
@@ -123,16 +117,14 @@ class ImageResource:
     platform: str | None = field(default=None, metadata=HASHED_IF_SET)
 
 
-@dataclass(frozen=True, slots=True)
-class RegistryRoute:
+class RegistryRoute(Frozen):
     """An image's two names in the local registry: the engine pushes to one, and nodes pull the other."""
 
     push: str
     pull: str
 
 
-@dataclass(frozen=True, slots=True)
-class LoadResource:
+class LoadResource(Frozen):
     """An image that must be on every node of a cluster, or in a registry for an existing one.
 
     Attributes:
@@ -148,8 +140,7 @@ class LoadResource:
     push: str | None = field(default=None, metadata=HASHED_IF_SET)
 
 
-@dataclass(frozen=True, slots=True)
-class MirrorsResource:
+class MirrorsResource(Frozen):
     """The containerd mirror settings that point a KIND cluster's nodes at the lab's registry and caches.
 
     Attributes:

@@ -1,17 +1,15 @@
 """The lab network, routes between clusters, and forwarded ports."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
+from forge.frozen import Frozen
 from forge.plan.resources.fields import HASHED_IF_SET
 from forge.plan.resources.services import (
     PortBinding,
 )
 
 
-@dataclass(frozen=True, slots=True)
-class NetworkResource:
+class NetworkResource(Frozen):
     """The lab network.
 
     Attributes:
@@ -26,8 +24,7 @@ class NetworkResource:
     ipv6: bool = field(default=False, metadata=HASHED_IF_SET)
 
 
-@dataclass(frozen=True, slots=True)
-class FlatMember:
+class FlatMember(Frozen):
     """A cluster of a flat network, with the CIDRs of its pods and Services."""
 
     name: str
@@ -35,8 +32,7 @@ class FlatMember:
     services: str
 
 
-@dataclass(frozen=True, slots=True)
-class RoutesResource:
+class RoutesResource(Frozen):
     """The IP routes from one cluster to the pods and Services of the other clusters on its flat network.
 
     Attributes:
@@ -72,8 +68,7 @@ class ServiceTarget:
         return f"{name}:{self.port}" if self.port else name
 
 
-@dataclass(frozen=True, slots=True)
-class ForwardResource:
+class ForwardResource(Frozen):
     """A port forward: a port of this machine that leads to a Kubernetes Service."""
 
     name: str

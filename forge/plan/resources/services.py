@@ -1,11 +1,10 @@
 """The desired settings of services outside the clusters: ports, mounts, health checks and volumes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 
+from forge.frozen import Frozen
 from forge.plan.resources.fields import HASHED_IF_SET, NOT_HASHED, Secret
 from forge.plan.resources.images import (
     PullPolicy,
@@ -32,8 +31,7 @@ class RestartPolicy(StrEnum):
     UNLESS_STOPPED = "unless-stopped"
 
 
-@dataclass(frozen=True, slots=True)
-class PortBinding:
+class PortBinding(Frozen):
     """A published port. `bind` is an IPv4 or IPv6 host address, 0.0.0.0 by default."""
 
     bind: str
@@ -52,8 +50,7 @@ class PortBinding:
         return str(self.container) if self.protocol == "tcp" else f"{self.container}/{self.protocol}"
 
 
-@dataclass(frozen=True, slots=True)
-class Mount:
+class Mount(Frozen):
     """A bind mount or volume mount of a service.
 
     Attributes:
@@ -75,8 +72,7 @@ class Mount:
     options: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class CopiedFile:
+class CopiedFile(Frozen):
     """A file that is copied into a container before it starts."""
 
     target: str
@@ -95,8 +91,7 @@ class ProbeType(StrEnum):
     IMAGE = "image"
 
 
-@dataclass(frozen=True, slots=True)
-class HealthCheck:
+class HealthCheck(Frozen):
     """A service's health check.
 
     `port` is the container port. HTTP passes on status 200 to 399, exec on exit code 0. The service is
@@ -113,8 +108,7 @@ class HealthCheck:
     start_period_s: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceResource:
+class ServiceResource(Frozen):
     """A standalone service.
 
     Attributes:
@@ -183,8 +177,7 @@ class ServiceResource:
         return tuple(port for port in self.ports if port.protocol == "tcp")
 
 
-@dataclass(frozen=True, slots=True)
-class DiskResource:
+class DiskResource(Frozen):
     """The settings of a named volume.
 
     Attributes:

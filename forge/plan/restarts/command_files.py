@@ -1,7 +1,5 @@
 """Tell from a shell line which files it names, and whether its program reads or writes them. No I/O."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum, auto
 from itertools import pairwise

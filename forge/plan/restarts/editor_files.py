@@ -1,7 +1,5 @@
 """Recognize the swap, lock and backup files that editors create, so that they do not count as edits."""
 
-from __future__ import annotations
-
 import fnmatch
 import re
 

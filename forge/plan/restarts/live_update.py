@@ -5,13 +5,11 @@ versions since its last full build, each with the services and workloads that it
 to date as long as no later version concerns it, although new containers get the newest one.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
+from forge.frozen import Frozen
 from forge.plan.build_context.context_copies import why_it_needs_a_build
 from forge.plan.build_context.ignore import DockerIgnore
 from forge.plan.resources import LiveRule, LiveSources
@@ -28,8 +26,7 @@ The time is short, because a program that runs as PID 1 may ignore SIGTERM.
 EVERYTHING = ("*",)
 
 
-@dataclass(frozen=True, slots=True)
-class ImageVersion:
+class ImageVersion(Frozen):
     """One version of a live-updated image, with its id in the engine and its id on cluster nodes.
 
     Attributes:
@@ -41,8 +38,7 @@ class ImageVersion:
     restart: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class ImageHistory:
+class ImageHistory(Frozen):
     """An image's versions since its last full build, oldest first, and the build inputs of the newest.
 
     `other_inputs` and `files` have the same meaning as in `LiveSources`.
@@ -67,8 +63,7 @@ class ImageHistory:
         return image_id
 
 
-@dataclass(frozen=True, slots=True)
-class LiveUpdate:
+class LiveUpdate(Frozen):
     """An edit that reaches an image without a full build.
 
     Attributes:

@@ -4,20 +4,19 @@ A layer must never leave old code running. So an edit of an existing file is ref
 the file's previous or new content at the mapped path, which proves that the build only copies it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
+
+from forge.frozen import Frozen
 
 
 class NeedsBuild(Exception):
     """Raised if a change needs a full build instead of a live update. The message says why."""
 
 
-@dataclass(frozen=True, slots=True)
-class ImageFile:
+class ImageFile(Frozen):
     """The type, mode, owner and digest of one file or directory in an image.
 
     Attributes:
@@ -31,8 +30,7 @@ class ImageFile:
     digest: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class FileChange:
+class FileChange(Frozen):
     """An added, edited or deleted source file, with the path that a live update gives it in the image.
 
     Attributes:
@@ -48,8 +46,7 @@ class FileChange:
     lost_folders: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class LayerEntry:
+class LayerEntry(Frozen):
     """One file, directory or whiteout of an image layer."""
 
     path: str

@@ -4,19 +4,17 @@ Such an input, for example a rebuilt image or a mounted file, does not change th
 hash.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum, auto
 
+from forge.frozen import Frozen
 from forge.plan.values import Change, Key, Verb
 
 _WRITES = (Verb.CREATE, Verb.UPDATE, Verb.REPLACE)
 
 
-@dataclass(frozen=True, slots=True)
-class RestartTrigger:
+class RestartTrigger(Frozen):
     """One start-up input of a service or workload, such as its image, whose change restarts it.
 
     Attributes:

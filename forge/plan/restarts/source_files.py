@@ -1,7 +1,5 @@
 """Decide from a file's path whether a process may have read the file as code. No I/O."""
 
-from __future__ import annotations
-
 import fnmatch
 import re
 from pathlib import PurePosixPath

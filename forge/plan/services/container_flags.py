@@ -3,8 +3,6 @@
 The flags are hashed into stored fingerprints, so their spelling and order must not change.
 """
 
-from __future__ import annotations
-
 import math
 
 from forge.durations import seconds

@@ -3,13 +3,12 @@
 The module also finds the active network faults that such a container would bypass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from forge.errors import UsageError
+from forge.frozen import Frozen
 from forge.plan.faults.records import Fault
 from forge.plan.interfaces.host import AS_SERVICE, CommandSettings
 from forge.plan.resources import RestartPolicy, ServiceResource
@@ -23,8 +22,7 @@ The limit keeps that name a valid host name.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class OneOff:
+class OneOff(Frozen):
     """The arguments of `praxis-forge run`, which runs one command in a new container of a service.
 
     Attributes:

@@ -4,12 +4,11 @@ A named volume's `keep` can change and labels cannot, so its record holds that s
 volume without a record is kept, so a lost state deletes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from forge.frozen import Frozen
 from forge.plan.resources import DiskResource
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
 
@@ -97,8 +96,7 @@ UNKNOWN_NAME = ""
 """A placeholder for the Compose names that a volume had before Forge began to record them."""
 
 
-@dataclass(frozen=True, slots=True)
-class VolumeClaims:
+class VolumeClaims(Frozen):
     """The facts that decide whether `down -v` may delete a named volume, which a plain `down` would keep.
 
     Attributes:

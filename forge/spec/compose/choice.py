@@ -3,20 +3,18 @@
 The command line can choose other Compose files, and can name services of inactive profiles.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from forge.frozen import Frozen
 from forge.spec.compose.project import ComposeFailed, ComposeReader, ComposeRequest, Project
 
 _SECTIONS = ("services", "volumes", "networks", "secrets", "configs")
 NO_FLAGS = ComposeRequest(files=())
 
 
-@dataclass(frozen=True, slots=True)
-class ComposeChoice:
+class ComposeChoice(Frozen):
     """The command-line options that change which Compose files and services a lab includes.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Present a Compose project as an included file, whose nodes point at the lines of the Compose files."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

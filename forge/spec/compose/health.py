@@ -1,7 +1,5 @@
 """Translate a Compose `healthcheck` into a service's `healthCheck`, with Docker's default timings."""
 
-from __future__ import annotations
-
 import durationpy
 
 from forge.spec.compose.project import Fields, Project

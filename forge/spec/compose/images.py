@@ -1,7 +1,5 @@
 """The images of a Compose project: their builds, platforms and pull policies."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable

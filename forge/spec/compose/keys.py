@@ -3,8 +3,6 @@
 In a path, `*` stands for a name. The entries of a list have the path of the list.
 """
 
-from __future__ import annotations
-
 from forge.spec.compose.project import Project
 from forge.spec.parser.nodes import Path
 

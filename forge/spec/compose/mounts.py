@@ -1,7 +1,5 @@
 """The volumes, tmpfs mounts, secrets and configs of a Compose project."""
 
-from __future__ import annotations
-
 import posixpath
 
 from forge.spec.compose.project import USE_ATTACH, Fields, Finding, Project, lab_name, nested

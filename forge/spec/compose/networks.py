@@ -1,7 +1,5 @@
 """Translate a Compose project's networks, host names and ports. All its networks become one."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Network
 
 from forge.spec.compose.project import USE_ATTACH, Fields, Project, nested

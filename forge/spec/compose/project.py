@@ -1,23 +1,21 @@
 """Types for the arguments of `docker compose config`, the project that it prints, and its problems."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from forge.frozen import Frozen
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Severity
 
-Fields = dict[str, Any]
+type Fields = dict[str, Any]
 """A JSON-like dict: part of the output of `docker compose config`, or forge.yaml fields made from it."""
 USE_ATTACH = "to test the project as it is, start it with Compose and run `praxis-forge attach`"
 
 
-@dataclass(frozen=True, slots=True)
-class ComposeRequest:
+class ComposeRequest(Frozen):
     """The arguments of one `docker compose config` call. Paths are relative to forge.yaml.
 
     Attributes:
@@ -31,8 +29,7 @@ class ComposeRequest:
     service: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class ProjectIdentity:
+class ProjectIdentity(Frozen):
     """The names that Compose gives a project, its services and its volumes, and their names in the lab.
 
     Attributes:
@@ -71,8 +68,7 @@ class ComposeFailed(Exception):
         self.help = help_
 
 
-@dataclass(frozen=True, slots=True)
-class Finding:
+class Finding(Frozen):
     """An error or warning about one key of a Compose project, such as `services.web.ports`."""
 
     code: str
@@ -128,7 +124,7 @@ class Project:
         return posixpath.relpath(path, self.lab_folder)
 
 
-ComposeReader = Callable[[ComposeRequest], Project]
+type ComposeReader = Callable[[ComposeRequest], Project]
 """A function that runs Compose for a request, and returns the project. Raises ComposeFailed."""
 
 

@@ -1,7 +1,5 @@
 """Translate a Compose service into entries of spec.services, one for each replica."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 

@@ -4,8 +4,6 @@ Compose itself interprets the files. Forge uses these references only to watch f
 values of variables.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Time and memory are bounded: aliases share nodes, and their expanded size is lim
 non-string keys and tags are reported as problems. Parsing stops at the first syntax error.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

@@ -3,15 +3,13 @@
 Uses libyaml if available, otherwise PyYAML's Python parser, with the same results.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any
 
 import yaml
 
+from forge.frozen import Frozen
 from forge.spec.parser.nodes import Span
 from forge.spec.parser.text import lines_of
 
@@ -19,8 +17,7 @@ MAX_DEPTH = 64
 """The maximum nesting depth of YAML. Real labs have 12 levels; Helm values rarely exceed 20."""
 
 
-@dataclass(frozen=True, slots=True)
-class YamlProblem:
+class YamlProblem(Frozen):
     """A YAML-level error. If `fatal`, the rest of the file was not parsed."""
 
     code: str

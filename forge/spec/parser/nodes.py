@@ -3,18 +3,16 @@
 Lines and columns start at 1. An alias shares its anchor's node object.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field, replace
 
+from forge.frozen import Frozen
 from forge.spec.parser.scalars import Scalar, SpelledFloat
 
 Path = tuple[str | int, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Span:
+class Span(Frozen):
     """The range of a YAML node in its source file. The end position is exclusive.
 
     Attributes:
@@ -74,7 +72,7 @@ class MapNode:
     weight: int = 1
 
 
-Node = ScalarNode | ListNode | MapNode
+type Node = ScalarNode | ListNode | MapNode
 
 
 def plain(node: Node, *, written: bool = False) -> object:

@@ -3,8 +3,6 @@
 The parser's own errors would not point to them.
 """
 
-from __future__ import annotations
-
 import re
 
 from forge.errors import Place

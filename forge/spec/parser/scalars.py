@@ -4,11 +4,9 @@
 leading zero (`0755`) and integers of more than 19 digits.
 """
 
-from __future__ import annotations
-
 import re
 
-Scalar = str | int | float | bool | None
+type Scalar = str | int | float | bool | None
 
 _WORDS: dict[str, Scalar] = {
     **dict.fromkeys(("", "~", "null", "Null", "NULL"), None),

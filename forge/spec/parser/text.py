@@ -1,7 +1,5 @@
 """Decode a configuration file, checking its size, encoding and control characters."""
 
-from __future__ import annotations
-
 import re
 
 from forge.errors import Place

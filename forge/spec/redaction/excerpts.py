@@ -4,13 +4,11 @@ In a parsed file, the spans from spans.py are masked. In a file that failed to p
 and punctuation is, unless the line evidently holds ordinary settings.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.spec.parser.nodes import Node, Path, Span
 from forge.spec.problems import Excerpt
 from forge.spec.redaction.spans import holds_secrets, secret_spans
@@ -69,8 +67,7 @@ class ExcerptMasker:
         return self._masked[number]
 
 
-@dataclass(frozen=True, slots=True)
-class _MaskedLine:
+class _MaskedLine(Frozen):
     """A source line with its secrets replaced by `***`.
 
     Attributes:

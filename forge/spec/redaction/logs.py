@@ -4,8 +4,6 @@ Every match is found in the original text, and overlapping ones are masked toget
 would cut a value in two, and leave the rest unrecognized.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -4,8 +4,6 @@ An unclassified value, such as that of an ordinary environment variable, might b
 unless it equals a public input or the name of a resource.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

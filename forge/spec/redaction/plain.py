@@ -4,8 +4,6 @@ No list of names knows every secret, so the value must look harmless too: a shor
 `debug` or `8080`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

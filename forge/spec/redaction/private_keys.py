@@ -5,13 +5,11 @@ that is shown may lack its BEGIN line or its END line. An error may also quote t
 the markers only say what to expect, and each line is judged by whether it has base64 that fits.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from itertools import accumulate
 
+from forge.frozen import Frozen
 from forge.spec.redaction.values import MASK
 
 Span = tuple[int, int]
@@ -46,8 +44,7 @@ _LONGEST_GAP = 200
 """How many other lines may come between two lines of a key."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Word:
+class _Word(Frozen):
     """A run of base64 characters at `span` of a line. `text` has one character for each escape sequence."""
 
     span: Span

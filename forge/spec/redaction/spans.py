@@ -4,8 +4,6 @@ These are values under keys that commonly hold secrets, values under unknown key
 those), and keys that look like misplaced values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, field
 

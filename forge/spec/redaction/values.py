@@ -4,8 +4,6 @@ Masks env, build arguments, Secret data, input defaults, and any value whose key
 secret. A value that is only a template reference stays visible.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Expand a list that is written `{count: N}` into the numbers 1 to N, so that an input can set its length."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The error type and the size limit for expanding `include`, `repeat` and `extends`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from forge.spec.parser.compose import MAX_NODES

@@ -1,7 +1,5 @@
 """Merge forge.yaml and its included files into one YAML tree, expanding `repeat` and `extends`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import reduce

@@ -4,8 +4,6 @@ A file is identified by its path relative to the directory of forge.yaml, and fo
 string. A Compose project counts as one file, and is identified by the path of its first Compose file.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Mapping
@@ -35,7 +33,7 @@ from forge.threads import IMPORT_LOCK
 MAX_FILES = 64
 """The most files that a lab may include, which also limits their nesting."""
 
-Parse = Callable[[str, str], Document]
+type Parse = Callable[[str, str], Document]
 """A function that parses the text of an included file, given the text and the file's name."""
 
 _PROJECT_KEYS = ("path", "profiles", "envFile")

@@ -1,7 +1,5 @@
 """Find the clusters whose `kindConfig` is the path of a file. include.py reads those files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, at, child

@@ -4,8 +4,6 @@ Mappings merge by key, and null removes a key. A list of named entries merges by
 another entry or a stack, where names need not be unique. Any other value replaces the earlier one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace

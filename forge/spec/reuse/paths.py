@@ -4,8 +4,6 @@ The schema shows which fields are paths: those of type `RelativePath` or `MountS
 and a step's `chart` are rewritten if they look like a path, and so is every `hostPath` in `kindConfig`.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Mapping
 from functools import cache

@@ -1,7 +1,5 @@
 """Translate a Procfile into a YAML tree for `include`, whose source positions are the Procfile's lines."""
 
-from __future__ import annotations
-
 import io
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Expand `repeat: NAME in PATH` and the templates that read its variable or spec.lists."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -13,7 +11,7 @@ from forge.spec.reuse.merge import is_inherited
 from forge.spec.reuse.syntax import REPEAT, VARIABLE, fill
 from forge.spec.suggestions import did_you_mean
 
-Variables = Mapping[str, Node]
+type Variables = Mapping[str, Node]
 
 
 class Repeater:

@@ -1,7 +1,5 @@
 """Regular expressions for `repeat` and `{{ inherited }}`, and the substitution of repeat variables."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Container
 

@@ -5,8 +5,6 @@ PATH`, and ends with its indentation. A path that does not resolve is left as a 
 like any other.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -19,7 +17,7 @@ from forge.spec.reuse.syntax import REPEAT, fill
 _HEAD = re.compile(rf"^( *)- +repeat: +{REPEAT}(?: +#.*| *)\r?\n", re.MULTILINE)
 _VALUE = re.compile(r"\A( +)value: +(?=.*\n?\s*\Z)")
 
-Variables = Mapping[str, list[str]]
+type Variables = Mapping[str, list[str]]
 """A mapping from each `repeat` variable to the template path of its current item.
 
 For example, `zone` may map to the words of `cluster.properties.zones.0`.

@@ -1,7 +1,5 @@
 """Check that every intermediate CA leads to a root."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from forge.spec.model import Environment

@@ -4,11 +4,9 @@ Each stack on a cluster depends on the previous stack in that cluster, and on ev
 reads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.spec.expression import bound_expressions
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path, dotted
@@ -18,12 +16,11 @@ from forge.spec.rules.template_uses import Capture, StackInstance, TemplateAnaly
 from forge.spec.rules.templates import in_file
 from forge.spec.source import Source
 
-Node = tuple[str, int]
+type Node = tuple[str, int]
 """One stack on one cluster, as the cluster's name and the stack's index in its `stacks` list."""
 
 
-@dataclass(frozen=True, slots=True)
-class CaptureUse:
+class CaptureUse(Frozen):
     """A template's reference to `captures.CLUSTER.KEY`, with the steps that capture that value.
 
     `offset` is the reference's position in the template's text.

@@ -1,7 +1,5 @@
 """Validate cluster driver settings and network requirements."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import IPv4Network
 

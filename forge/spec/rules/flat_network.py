@@ -1,7 +1,5 @@
 """Validate clusters with `flatNetwork`, whose pods and Services can reach each other directly."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import IPv4Network
 

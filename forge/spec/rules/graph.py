@@ -1,7 +1,5 @@
 """Find cycles in a dependency graph."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Iterable, Mapping
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise

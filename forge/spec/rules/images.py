@@ -1,7 +1,5 @@
 """Check images against the runtime, and registries against the rest of the lab."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from forge.spec.model import Environment

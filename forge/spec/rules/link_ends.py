@@ -1,7 +1,5 @@
 """Check the clusters and services that `network.links` names."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from forge.spec.model import Environment

@@ -3,13 +3,11 @@
 A file mount pins the inode, so the service never sees an atomically replaced file. A directory mount does.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
@@ -33,8 +31,7 @@ def renamed_files_are_mounted_by_folder(environment: Environment, source: Source
                 yield source.warning("FG0141", message, path, help=help_)
 
 
-@dataclass(frozen=True, slots=True)
-class _FileWriters:
+class _FileWriters(Frozen):
     """The parts of a lab that write its files, and so may replace a mounted file by rename.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Check that names are unique, and that the container and node names made from them are short enough."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Check that services which use each other's host names share a network, and check fixed addresses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import IPv4Network, ip_address
 

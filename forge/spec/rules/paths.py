@@ -3,13 +3,11 @@
 A missing file is only a warning: a step may create it, or validation may run on a partial checkout.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.spec.files import Files, Found, escapes_root
 from forge.spec.images import Build
 from forge.spec.model import Environment
@@ -23,8 +21,7 @@ from forge.spec.stacks import StepType
 _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 
 
-@dataclass(frozen=True, slots=True)
-class PathReference:
+class PathReference(Frozen):
     """A file path that forge.yaml refers to.
 
     Attributes:

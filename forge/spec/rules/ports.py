@@ -4,20 +4,17 @@ A wildcard address binds every address of its family, so 0.0.0.0:80 conflicts wi
 and an omitted address cover both families.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem, Severity
 from forge.spec.source import Source
 
 
-@dataclass(frozen=True, slots=True)
-class _Listener:
+class _Listener(Frozen):
     """A host port that a service, cluster or forward in forge.yaml listens on.
 
     `bind` is None for all addresses. `published` is False if the port is only inferred from the health check

@@ -1,7 +1,5 @@
 """Check that references to stacks, clusters, volumes, authorities and secrets resolve."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Collection, Iterator
 

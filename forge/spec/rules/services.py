@@ -1,7 +1,5 @@
 """Validate service dependencies and health check ports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from forge.spec.dependencies import Dependency

@@ -3,15 +3,13 @@
 Validation and planning both use these links, so they cannot disagree.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from forge.frozen import Frozen
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.rules.template_uses import LeafUse, Scope, StackInstance, in_stack, render_static
@@ -31,8 +29,7 @@ class StepId(NamedTuple):
     number: int
 
 
-@dataclass(frozen=True, slots=True)
-class Link:
+class Link(Frozen):
     """A dependency between two steps: `step` waits for `source`, because of the field at `path`.
 
     Attributes:
@@ -48,7 +45,7 @@ class Link:
     is_certain: bool = True
 
 
-Writers = Mapping[str, Sequence[StepId]]
+type Writers = Mapping[str, Sequence[StepId]]
 """A mapping from a normalized file path to the steps that write the file."""
 
 

@@ -1,7 +1,5 @@
 """Check that each stack's `after` names applied stacks, and that steps have no dependency cycle."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Run the checks that each step type defines for itself."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from forge.spec.model import Environment

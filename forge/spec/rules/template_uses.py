@@ -4,14 +4,13 @@ Each one is recorded with the variables that it can read. `Unknown` stands for v
 time. The template and capture rules work on the result.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
+from forge.frozen import Frozen
 from forge.spec.expression import (
     NoCondition,
     TemplateSyntaxError,
@@ -38,12 +37,11 @@ MAX_STEPS = 50_000
 Nested for-each steps multiply the count. Steps beyond the limit are checked at run time.
 """
 
-Scope = Mapping[str, object]
+type Scope = Mapping[str, object]
 _BUNDLE = {"pem": Unknown.LATER, "base64": Unknown.LATER}
 
 
-@dataclass(frozen=True, slots=True)
-class StackInstance:
+class StackInstance(Frozen):
     """One stack as it is applied to one cluster.
 
     `position` is its index in the cluster's `stacks` list. `cluster` is None for a stack that no cluster
@@ -78,8 +76,7 @@ class TemplateUse:
     is_typed: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Capture:
+class Capture(Frozen):
     """A capture step at position `order` in its stack. `key` is None if it is known only at run time."""
 
     instance: StackInstance
@@ -88,8 +85,7 @@ class Capture:
     path: Path
 
 
-@dataclass(frozen=True, slots=True)
-class FileWrite:
+class FileWrite(Frozen):
     """A file that a step writes on behalf of one cluster.
 
     Two writes with equal `content` are known to write the same text. It holds the names of the step's
@@ -102,8 +98,7 @@ class FileWrite:
     content: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class LeafUse:
+class LeafUse(Frozen):
     """One run of a step other than for-each on one cluster, with the variables for its templates.
 
     The step is not rendered yet. A step inside a for-each has one LeafUse for each item.
@@ -115,8 +110,7 @@ class LeafUse:
     scope: Scope
 
 
-@dataclass(frozen=True, slots=True)
-class ForEachProblem:
+class ForEachProblem(Frozen):
     """A for-each step whose list is missing, too long or not a list on one cluster.
 
     `reason` is the rest of a message that starts with the cluster's name, such as `has no property "zones"`.

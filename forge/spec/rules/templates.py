@@ -3,15 +3,14 @@
 A problem that affects several clusters is reported once, naming all of them.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from pydantic.alias_generators import to_camel
 
 from forge.errors import Place
+from forge.frozen import Frozen
 from forge.spec.expression import (
     ROOTS,
     Expression,
@@ -35,8 +34,7 @@ from forge.spec.stacks import StepType
 from forge.spec.suggestions import did_you_mean
 
 
-@dataclass(frozen=True, slots=True)
-class _TemplateProblem:
+class _TemplateProblem(Frozen):
     """An error in one `{{ }}` expression of a template.
 
     Attributes:

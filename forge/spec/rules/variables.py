@@ -1,7 +1,5 @@
 """Warn about shell-style variables that nothing expands, and about secret inputs in arguments."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

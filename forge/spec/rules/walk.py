@@ -1,7 +1,5 @@
 """Iterate over the steps of all stacks and the strings in them, each with its path in forge.yaml."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from pydantic import BaseModel

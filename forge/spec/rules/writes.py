@@ -1,7 +1,5 @@
 """Warn when clusters, which are applied in parallel, write different content to the same file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from forge.spec.model import Environment

@@ -7,13 +7,11 @@ Drift is usually seen as a change of a field's manager. A field that `kubectl pa
 manager when someone patches it again, so the record also has a hash of the values of such fields.
 """
 
-from __future__ import annotations
-
 import hmac
 import json
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import CommandEdit, Object, ObjectRef
 from forge.plan.values import Desired, Key, Recorded
@@ -88,8 +86,7 @@ def awaiting_edits(
     return uids
 
 
-@dataclass(frozen=True, slots=True)
-class _Before:
+class _Before(Frozen):
     """An object's state before a command ran. `edit` is an earlier command's change to it, if any."""
 
     applied_by: str

@@ -4,8 +4,6 @@ Retries, timeouts and intervals are excluded because they do not affect the resu
 contributes only its hash, which is hashed again.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Find the data that a cluster's steps will delete when they run or are removed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Read the captured addresses and ports of Services again, to notice that a Service was made anew."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import cache

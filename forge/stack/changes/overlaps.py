@@ -1,7 +1,5 @@
 """Find the unchanged steps that must run again because another step changes their objects or files."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterator, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Recognize a helm step whose stored fingerprint was taken with its properties as text."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace

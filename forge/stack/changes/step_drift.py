@@ -1,7 +1,5 @@
 """Decide which recorded resources of a running cluster were modified outside Forge."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Say in a few words what a step applies, for the reader of a plan."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from contextlib import suppress

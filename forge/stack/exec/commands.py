@@ -1,7 +1,5 @@
 """Helpers for the steps that run a command: kubeconfig contexts, captured values and errors."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from forge.errors import OperationFailed

@@ -3,14 +3,13 @@
 The step's environment variables and stdin may be secret, so they never appear on a command line.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.plan.interfaces.clusters import NodeAccess
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -28,8 +27,7 @@ environment, or allow only one line for each value.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Invocation:
+class Invocation(Frozen):
     """The settings that an `exec` step's `command`, `unless` and `undo` share.
 
     `contexts` maps each cluster's name to its kubeconfig context.

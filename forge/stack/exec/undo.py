@@ -5,17 +5,16 @@ in a file beside the lab's secrets, and the lab's state records only the file's 
 step. The name is derived from the step's command, so a step that only moves in forge.yaml keeps its undo.
 """
 
-from __future__ import annotations
-
 import hmac
 import json
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, field, replace
 from pathlib import Path
 
 from forge import delete
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyContext
@@ -30,8 +29,7 @@ FOLDER = "secrets/_undo"
 DAMAGED = (ValueError, KeyError, TypeError)
 
 
-@dataclass(frozen=True, slots=True)
-class Undo:
+class Undo(Frozen):
     """A saved command that reverses an `exec` step.
 
     Attributes:

@@ -1,9 +1,6 @@
 """Work out from a release's record which objects helm is waiting for, and how they are doing."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
-
+from forge.frozen import Frozen
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef
 from forge.stack.helm.storage import located_objects
@@ -22,8 +19,7 @@ _WITH_READINESS = (
 """The built-in kinds that `helm --wait` waits for. It does not wait for a Job that is not a hook."""
 
 
-@dataclass(frozen=True, slots=True)
-class Unready:
+class Unready(Frozen):
     """An object that helm is waiting for.
 
     Attributes:

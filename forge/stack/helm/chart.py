@@ -1,14 +1,13 @@
 """Turn a helm step's chart and values into helm's arguments, and render the chart."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 
 import yaml
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import Chart, HelmRelease
@@ -23,8 +22,7 @@ _VALUES = "{values}"
 _ARCHIVE = "{chart}"
 
 
-@dataclass(frozen=True, slots=True)
-class ChartOptions:
+class ChartOptions(Frozen):
     """The fields of a helm step that decide what its chart renders."""
 
     chart: str
@@ -36,8 +34,7 @@ class ChartOptions:
     skip_crds: bool
 
 
-@dataclass(frozen=True, slots=True)
-class ChartArguments:
+class ChartArguments(Frozen):
     """The arguments and files that `helm upgrade` and `helm template` share.
 
     Values go in a private file, never in argv.

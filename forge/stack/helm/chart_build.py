@@ -3,8 +3,6 @@
 A `file://` dependency always comes from its source. Another is downloaded unless `charts/` has it.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,13 +1,12 @@
 """Query and uninstall a Helm release, which may outlive the step that installed it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge import delete
 from forge.errors import ToolMissing
+from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import Kube
@@ -21,8 +20,7 @@ from forge.stack.helm.storage import record_ref, release_objects, with_status
 from forge.stack.objects.other_labs import other_lab
 
 
-@dataclass(frozen=True, slots=True)
-class HelmClient:
+class HelmClient(Frozen):
     """Run helm commands on one release. `name` identifies the caller in errors."""
 
     release: HelmRelease

@@ -3,12 +3,10 @@
 CRDs are shared by the whole cluster, so an annotation names the one release that may update each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.data_safety.ownership import CRD_OF, annotation, is_owned
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
@@ -26,8 +24,7 @@ from forge.stack.step import StepType
 from forge.stack.task import StepTask
 
 
-@dataclass(frozen=True, slots=True)
-class ChartCrd:
+class ChartCrd(Frozen):
     """A CustomResourceDefinition from a chart's `crds` folder.
 
     Attributes:

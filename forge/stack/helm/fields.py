@@ -5,8 +5,6 @@ Secret's `stringData`. Helm 3 patches instead: it also owns defaults, does not r
 keeps the fields that an adopted object had before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from forge.errors import OperationFailed

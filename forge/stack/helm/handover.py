@@ -3,8 +3,6 @@
 By itself, helm would refuse to adopt an existing object, and would delete one that its chart has dropped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from forge.plan.data_safety.ownership import annotation, is_owned

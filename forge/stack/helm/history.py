@@ -3,8 +3,6 @@
 Functions that take *secrets* expect the Secrets in which helm stores the release, newest first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from forge.plan.objects import Object

@@ -4,8 +4,6 @@ helm deletes and recreates a hook's objects each time that it runs the hook, and
 password in each installation. A database that has set up its volume keeps the first password.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 

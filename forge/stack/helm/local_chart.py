@@ -1,19 +1,17 @@
 """Read a chart directory as helm does: without what `.helmignore` excludes, and with its dependencies."""
 
-from __future__ import annotations
-
 import glob
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 import yaml
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.stack.directories import list_files
 
@@ -21,8 +19,7 @@ _LOCAL = "file://"
 _ESCAPE_OR_SET = re.compile(r"\\(?P<escaped>.)|\[(?P<negated>\^?)(?P<members>(?:\\.|[^\]\\])+)\]")
 
 
-@dataclass(frozen=True, slots=True)
-class Dependency:
+class Dependency(Frozen):
     """A dependency that a Helm chart lists in Chart.yaml.
 
     `locked` is its version in Chart.lock. `source` is the chart itself, for a `file://` dependency.
@@ -35,8 +32,7 @@ class Dependency:
     source: LocalChart | None
 
 
-@dataclass(frozen=True, slots=True)
-class LocalChart:
+class LocalChart(Frozen):
     """A chart in a folder of the lab, which Forge reads to notice edits and to build its dependencies.
 
     Attributes:

@@ -4,8 +4,6 @@ Many charts generate a password each time that they are rendered. A database tha
 the first one, and then refuses its clients.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress

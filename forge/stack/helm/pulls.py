@@ -6,12 +6,10 @@ pushed the image. And a pod keeps reporting a failure during the next attempt, h
 only its events tell a slow pull from a second failure.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.plan.objects import Object
 
 _JUST_FAILED = "ErrImagePull"
@@ -25,8 +23,7 @@ The kubelet's first retry comes after ten seconds.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class FailedPull:
+class FailedPull(Frozen):
     """A container that waits for its image. `reason` is the kubelet's, such as ImagePullBackOff."""
 
     pod: str

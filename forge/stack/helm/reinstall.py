@@ -10,8 +10,6 @@ A second installation may generate new passwords, so a release that has objects,
 upgraded.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Read the objects of a Helm release, and edit the release record that helm keeps in a Secret."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

@@ -1,7 +1,5 @@
 """List the objects of a release that helm has just written, to check their readiness and drift."""
 
-from __future__ import annotations
-
 from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import HelmRelease, Object, ObjectRef

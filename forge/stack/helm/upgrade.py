@@ -1,7 +1,5 @@
 """Run helm to install or upgrade a step's release, and retry after the failures that Forge can handle."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Collection, Sequence
 from functools import partial

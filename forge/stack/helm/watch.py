@@ -5,8 +5,6 @@ reports them as progress, and stops helm if an image cannot be pulled or a hook 
 missing Secrets never stop helm, because many charts go through them on their way up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial

@@ -4,8 +4,6 @@ Each run of helm makes a revision and repeats the chart's hooks. So Forge first 
 of the chart's objects, and runs helm again once the webhook answers those.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """`ClusterView`: a cached index of the objects and Helm releases that one cluster's steps declare."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property

@@ -3,8 +3,6 @@
 This covers objects that Forge applied and those that helm applied.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Collection, Iterable

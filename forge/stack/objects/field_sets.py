@@ -4,8 +4,6 @@ A path has the segments of Kubernetes' FieldsV1: `f:NAME` for a field, and `k:KE
 for a list item.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final

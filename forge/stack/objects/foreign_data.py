@@ -5,8 +5,6 @@ hooks and StatefulSets make those too, without its labels. So each step notes on
 appeared while it ran, and which claims its StatefulSets will make.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterable, Iterator

@@ -3,8 +3,6 @@
 The new owner also inherits the old one's managed fields, so its next apply drops those that it does not set.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import reduce
 

@@ -4,8 +4,6 @@ These are the fields in a step's `ignoreDifferences`, and placeholders that a co
 string or list, a `caBundle`, or the rules of an aggregated role.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from copy import deepcopy

@@ -4,12 +4,11 @@ Steps are keyed by position. Inserting one moves objects to later keys, and thos
 deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge.errors import ForgeError
+from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
@@ -18,12 +17,11 @@ from forge.stack.expand import expand_resource
 from forge.stack.namespaces import DefaultNamespaces
 from forge.stack.step import BaseStep, StepType
 
-Identity = tuple[str, str, str, str]
+type Identity = tuple[str, str, str, str]
 """An object's identity: its group, kind, namespace (empty if cluster-scoped) and name."""
 
 
-@dataclass(frozen=True, slots=True)
-class StepInventory:
+class StepInventory(Frozen):
     """The objects, releases and outputs that some steps declare.
 
     `unknown` holds the steps that cannot be rendered yet.

@@ -1,7 +1,5 @@
 """Find the local files that a kustomization reads."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

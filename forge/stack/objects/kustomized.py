@@ -1,7 +1,5 @@
 """Apply a step's `images` and `patches` with `kubectl kustomize`, outside the user's folder."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -3,8 +3,6 @@
 A copy of a lab that was started with `--name` is such a lab.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from forge.errors import NotOurs, OperationFailed

@@ -5,8 +5,6 @@ The API server stores `stringData` as `data`, but `managedFields` lists the writ
 not remove it.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 

@@ -10,8 +10,6 @@
 A resource also *follows* the sources of its values: it is re-evaluated when they change.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

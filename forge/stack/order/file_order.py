@@ -3,8 +3,6 @@
 A cluster whose kubeconfig a step writes also waits for that step.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

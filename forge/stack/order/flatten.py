@@ -6,8 +6,6 @@ A for-each stays one step and is expanded at run time. A stack listed twice is a
 time as `<stack>~2`. Captures come from the analysis that validation uses, so the two cannot disagree.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

@@ -4,8 +4,6 @@ Other certificates precede every stack. One that includes a captured address has
 each cluster, it is issued before the first step that the capture does not depend on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Decide which steps must wait for MetalLB, so that the others run while it starts."""
 
-from __future__ import annotations
-
 from forge.plan.interfaces.files import Files
 from forge.spec.stacks import ForEachStep, Step
 

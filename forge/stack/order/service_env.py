@@ -1,7 +1,5 @@
 """Collect a service's variables from its env files, `env` and generated secrets."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 

@@ -5,8 +5,6 @@ name in each pod by the id of its new version. The workload's template keeps the
 resolves to the same version.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final

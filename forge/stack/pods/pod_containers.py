@@ -1,13 +1,11 @@
 """Label a pod's containers in logs, select them by name, and distinguish crashes from other exits."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
-from dataclasses import dataclass
 from datetime import datetime
 from fnmatch import fnmatchcase
 from itertools import product
 
+from forge.frozen import Frozen
 from forge.plan.interfaces.kube import LogQuery
 from forge.plan.objects import Object
 from forge.stack.pods import in_place
@@ -16,8 +14,7 @@ SYSTEM_NAMESPACES = ("kube-system", "local-path-storage", "metallb-system")
 WITH_PODS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job", "CronJob", "Pod")
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerExit:
+class ContainerExit(Frozen):
     """One exit of a pod's container.
 
     Attributes:
@@ -30,8 +27,7 @@ class ContainerExit:
     summary: str
 
 
-@dataclass(frozen=True, slots=True)
-class PodContainer:
+class PodContainer(Frozen):
     """A container or init container, with its entry in the pod's status."""
 
     cluster: str

@@ -1,12 +1,10 @@
 """Find the images, ConfigMaps and Secrets that a workload's pods read at start-up."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Final
 
+from forge.frozen import Frozen
 from forge.plan.objects import Object
 
 RESTART_ON_MOUNT_CHANGE: Final = "dev.praxis.forge/restart-on-mount-change"
@@ -19,8 +17,7 @@ IMAGE: Final = "image"
 _PREFIXES: Final = {"ConfigMap": "configMap", "Secret": "secret"}
 
 
-@dataclass(frozen=True, slots=True)
-class PodInput:
+class PodInput(Frozen):
     """An image, ConfigMap or Secret that a pod reads when it starts, so that a change needs a restart.
 
     Attributes:

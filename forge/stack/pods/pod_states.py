@@ -1,7 +1,5 @@
 """Describe the containers of a pod for `readiness.judge`, from what its kubelet reports."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import replace

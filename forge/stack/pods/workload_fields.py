@@ -1,7 +1,5 @@
 """Read fields that all Kubernetes workload kinds share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Count a workload's pods as `kubectl get` does."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime

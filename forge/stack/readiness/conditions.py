@@ -9,14 +9,12 @@ is available when its rollout is complete (rollout.py); a ReplicaSet, when its r
 means that waiting cannot help, as with an image pull error, a missing Secret, a crash loop or a failed Job.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
+from forge.frozen import Frozen
 from forge.plan.objects import Object
 from forge.plan.readiness.states import Cause, Program, State, judge
 from forge.stack.pods import in_place
@@ -45,8 +43,7 @@ class WaitState(StrEnum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True)
-class WaitResult:
+class WaitResult(Frozen):
     """The state of a wait, a one-line reason, and the name of the failing pod, if any."""
 
     state: WaitState
@@ -54,8 +51,7 @@ class WaitResult:
     pod: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class WaitCondition:
+class WaitCondition(Frozen):
     """A parsed condition of a `wait` step.
 
     Attributes:

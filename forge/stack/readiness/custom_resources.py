@@ -19,12 +19,10 @@ condition is good or bad when false. Without a status it gets no warning either,
 will ever get one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness.states import Cause, Verdict, not_judged
 from forge.stack.readiness.conditions import WaitCondition, WaitState, evaluate_condition
@@ -57,8 +55,7 @@ def is_custom(api_version: str) -> bool:
     return "." in group and group not in _BUILT_IN_GROUPS
 
 
-@dataclass(frozen=True, slots=True)
-class AwaitedState:
+class AwaitedState(Frozen):
     """The condition that the last `wait` step on a custom resource waited for, used to judge readiness.
 
     Attributes:

@@ -5,8 +5,6 @@ there is the Event of the Job controller, which a cluster usually keeps for an h
 outcome is unknown. Forge does not run such a Job again unasked, because it may load or delete data.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

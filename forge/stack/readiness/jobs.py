@@ -5,8 +5,6 @@ A Job is ready once it has completed. Until then, its failures count as those of
 pods that have failed since the last one that succeeded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime

@@ -1,12 +1,10 @@
 """Classify the readiness of applied Kubernetes objects."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
+from forge.frozen import Frozen
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness.states import Cause, Program, State, Verdict, judge
 from forge.plan.values import Key
@@ -32,8 +30,7 @@ class Readiness(StrEnum):
         return self in (Readiness.READY, Readiness.PRESENT)
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectStatus:
+class ObjectStatus(Frozen):
     """The readiness of one of a step's objects. If it is ready, `reason` is a remark or empty."""
 
     step: Key

@@ -5,8 +5,6 @@ Forge never deletes a pod in which a container runs. Of the others, it deletes o
 or that was already crashing before the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from forge.plan.objects import Object

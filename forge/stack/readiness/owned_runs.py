@@ -5,8 +5,6 @@ a queue's worker or a backup is, or an attempt that was retried. Only the owner 
 counts unless an owner is ready or has a schedule, or a later run has succeeded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

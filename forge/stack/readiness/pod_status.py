@@ -1,7 +1,5 @@
 """Check a condition against a workload's pods, and collect the events and logs that explain a failure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Decide whether a workload's rollout is complete, by the rules of `kubectl rollout status`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge.plan.objects import Object

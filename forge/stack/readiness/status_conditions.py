@@ -1,16 +1,12 @@
 """Read the conditions in an object's status, for `wait` steps and for readiness."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
-
+from forge.frozen import Frozen
 from forge.plan.objects import Object
 
 NOT_OBSERVED = "the controller has not observed its latest generation"
 
 
-@dataclass(frozen=True, slots=True)
-class StatusCondition:
+class StatusCondition(Frozen):
     """One condition in an object's status. With `is_stale`, it is about an older generation."""
 
     type: str

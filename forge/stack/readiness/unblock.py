@@ -4,8 +4,6 @@ With `OrderedReady`, the controller replaces no pod while one is unready. A pod 
 its image would therefore keep its old template for ever.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The `capture` step."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from operator import not_

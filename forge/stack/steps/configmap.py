@@ -1,7 +1,5 @@
 """The `configmap` step."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Literal, final

@@ -1,7 +1,5 @@
 """The `delete` step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Literal, Self, final

@@ -1,7 +1,5 @@
 """The `exec` step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from operator import not_

@@ -1,7 +1,5 @@
 """The `helm` step."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping

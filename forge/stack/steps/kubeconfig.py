@@ -1,7 +1,5 @@
 """The `kubeconfig` step."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterable, Mapping

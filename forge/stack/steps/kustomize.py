@@ -1,7 +1,5 @@
 """The `kustomize` step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from operator import not_
 from typing import Literal, final

@@ -1,7 +1,5 @@
 """The `manifest` step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Literal, final
 

@@ -1,7 +1,5 @@
 """The `metallb-auto-pool` step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Literal, final
 

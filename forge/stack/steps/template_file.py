@@ -1,7 +1,5 @@
 """The `template-file` step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Literal, final
 

@@ -1,7 +1,5 @@
 """The `wait` step. A permanent failure ends it early, with events and log lines."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Iterator
 from operator import not_

@@ -1,7 +1,5 @@
 """Read the snapshot of a site from its Kubernetes API."""
 
-from __future__ import annotations
-
 import os
 from datetime import datetime, timedelta
 from http import HTTPStatus

@@ -4,8 +4,6 @@ As in the chart, a ConfigMap and a workload have the gateway's name. The ConfigM
 certificate, and the workload gives the Secret that is mounted there.
 """
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass, field, replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Find the sites to report on, and print their tables."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Turn a status snapshot into table rows: each site's and model's state, and the cause of any fault."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 

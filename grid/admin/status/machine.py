@@ -1,7 +1,5 @@
 """Read the snapshot of a site without Kubernetes: its folder, and whether its processes answer."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Mapping
 from contextlib import suppress

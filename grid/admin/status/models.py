@@ -1,7 +1,5 @@
 """Judge each model's health by the outcome of requests for it at the site's gateways."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 

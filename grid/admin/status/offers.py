@@ -3,8 +3,6 @@
 Each entry has the health that the provider's own site reports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """`grid-admin status --probe`: send the edge a request for a model, as a client does."""
 
-from __future__ import annotations
-
 import json
 import re
 import ssl
@@ -84,7 +82,7 @@ class ProbeFailure(NamedTuple):
     other_api: str = ""
 
 
-OfferKey = tuple[str, str, str]
+type OfferKey = tuple[str, str, str]
 """The key of one provider's offer of a model: the model's name, the site and the cluster."""
 
 

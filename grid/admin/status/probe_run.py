@@ -5,8 +5,6 @@ several providers take new sessions, each then gets a request with a signed head
 that was not asked is shown as "not probed", however it handled earlier requests.
 """
 
-from __future__ import annotations
-
 from grid.admin.status.models import second_names
 from grid.admin.status.probe import EdgeClient, OfferKey, ProbeResults
 from grid.admin.status.snapshot import Snapshot

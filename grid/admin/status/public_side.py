@@ -4,8 +4,6 @@ A site cannot see these at other edges, and different certificates for one name 
 grid has other edges, the report has remarks to compare between sites, which do not affect the exit code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import Any

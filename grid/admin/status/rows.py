@@ -1,7 +1,5 @@
 """The row types of the site and model tables of `grid-admin status`, and the verdict in each row."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

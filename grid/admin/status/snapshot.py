@@ -1,7 +1,5 @@
 """The data that `grid-admin status` collects about a site: its resources, gateways and problems."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import cached_property
 

@@ -3,8 +3,6 @@
 Each action is tried once. The next reconcile produces a failed action again if it is still needed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Iterator

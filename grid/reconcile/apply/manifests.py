@@ -1,7 +1,5 @@
 """Build the ConfigMaps, GridSites and Events that the operator writes."""
 
-from __future__ import annotations
-
 import hashlib
 
 from grid.contract.instants import write_instant

@@ -1,7 +1,5 @@
 """Write overlay ConfigMaps."""
 
-from __future__ import annotations
-
 from grid.contract.names import FIELD_MANAGER, LABEL_MANAGED_BY
 from grid.kube.api import CONFIG_MAP, Document, KubeApi, KubeError
 from grid.reconcile.actions import WriteOverlay

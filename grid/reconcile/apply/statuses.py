@@ -5,8 +5,6 @@ status for one field that the CRD lacks, and names that field. We leave it out a
 too large loses its optional parts instead.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Mapping, Sequence
@@ -23,7 +21,7 @@ _TOO_LARGE: Final = ("too large", "larger than max")
 _UNDECLARED: Final = re.compile(r"\.status\.([\w.]+): field not declared")
 _LIST_KEY: Final = re.compile(r"\[[^]]*]")
 _OLD_CRDS: Final = "the status is stored without its newest fields: apply the current CRDs"
-Status = Mapping[str, Any]
+type Status = Mapping[str, Any]
 
 
 # The fields to drop, in this order, from a status that is too large, keyed by the warning to log. The first

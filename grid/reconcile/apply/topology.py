@@ -1,7 +1,5 @@
 """Write topology ConfigMaps, and have the kubelet deliver ConfigMaps to gateway pods at once."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from dataclasses import dataclass, field

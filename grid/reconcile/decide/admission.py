@@ -1,7 +1,5 @@
 """Run admission for all providers of a network, resuming from stored state after a restart."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

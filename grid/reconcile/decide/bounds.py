@@ -3,8 +3,6 @@
 The condition goes on the GridNetwork, and the warnings on the InferenceProviders.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from grid.crd.conditions import ConditionUpdate

@@ -4,8 +4,6 @@ A gateway has only one address for each cluster name. A routing candidate must t
 site's region or zone while its requests go to another site.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace

@@ -8,8 +8,6 @@ is deleted when it leaves, unless it could then return in another region. For a 
 operator only maintains the gateway endpoint. It never changes or deletes what someone else declared.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -4,8 +4,6 @@ The percentage rises in steps, because each change is a new overlay revision. Th
 persistent state: a new leader continues from their percentages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Resolve a network's gatewayRefs, and restore each gateway's overlay state after a restart."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -24,7 +22,7 @@ from grid.scoring.offer import GatewayProfile, GatewayView
 _OBJECT_NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", re.ASCII)
 
 # Network name, gateway namespace and gateway name.
-GatewayKey = tuple[str, str, str]
+type GatewayKey = tuple[str, str, str]
 
 
 @dataclass(frozen=True, slots=True)

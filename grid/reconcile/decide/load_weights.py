@@ -3,8 +3,6 @@
 The overlays are the only persistent state: a new leader continues from their percentages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Human-readable messages for condition reasons. Healthy states have no message."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Gather one network's inputs for the admission, overlay and status stages."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

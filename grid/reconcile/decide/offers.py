@@ -4,8 +4,6 @@ An offer is one of the provider's models or tools, as an input to ranking. Local
 same state machine. An unchanged provider keeps the same Offer objects, so ranking detects changes cheaply.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -30,7 +28,7 @@ from grid.scoring.load_weight import UNLOADED, LoadWeight
 from grid.scoring.offer import Freshness, Offer
 from grid.scoring.signals import Signals, Weights, base_score
 
-ProviderKey = tuple[str, str, str]
+type ProviderKey = tuple[str, str, str]
 
 _EPSILON_S = 1e-6
 _DRAINED = AdmissionLimit(Admission.NONE, AdmissionReason.DRAINED)

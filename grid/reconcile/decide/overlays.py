@@ -6,8 +6,6 @@ The operator observes the first three steps, and the gateway reports the last tw
 rewritten.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ A cap binds only the gateway that counts it. `spending` is counted by the provid
 goes through. A cap in an edge's own configuration is not, so no other site may use that API.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec import UNSET

@@ -6,8 +6,6 @@ The result depends only on the arguments, never on which event triggered the rec
 applied, deciding again yields none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Convert a GridNetwork's spec to admission and ranking settings, and warn about ignored fields."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from grid.contract.overlay import Admission, is_identifier

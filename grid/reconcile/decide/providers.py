@@ -5,8 +5,6 @@ invalid settings is still offered, as Unavailable, so that every site knows why 
 determine the phase of all others.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace

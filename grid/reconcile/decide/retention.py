@@ -4,8 +4,6 @@ Silence is no evidence against a peer while no peer at all gets through: the fau
 So stored candidates start to age at the first contact with the mesh, as if their sites had reported then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, replace
 

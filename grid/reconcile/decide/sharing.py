@@ -4,8 +4,6 @@ A candidate is a kind, name, site and cluster. Its site's gateway picks the prov
 nothing about the constraints of the gateway that sent the request.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -17,7 +15,7 @@ from grid.scoring.offer import Freshness, Offer
 from grid.scoring.signals import BackendKind
 
 # The providers of each candidate that has several, by (kind, name, site, cluster).
-SharedCandidates = Mapping[tuple[str, str, str, str], Sequence[ProviderCapacity]]
+type SharedCandidates = Mapping[tuple[str, str, str, str], Sequence[ProviderCapacity]]
 
 
 def shared_candidates(capacities: Iterable[ProviderCapacity]) -> SharedCandidates:

@@ -1,7 +1,5 @@
 """Build the operator's writes to a GridSite's spec and labels, leaving alone the fields that others set."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
@@ -22,7 +20,7 @@ SERVER_NAME: Final = ("spec", "gatewayEndpoint", "tls", "serverName")
 _LABELS: Final = (LABEL_MANAGED_BY, LABEL_NETWORK, LABEL_AUTO_DISCOVERED)
 
 # An empty value means that the field should not be set.
-Fields = Mapping[FieldPath, str]
+type Fields = Mapping[FieldPath, str]
 
 
 def label(name: str) -> FieldPath:

@@ -12,8 +12,6 @@ connection failures do not, unless gossip has declared the site dead. Nor does a
 certificate.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from grid.crd.site import GridSite

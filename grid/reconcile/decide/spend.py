@@ -8,8 +8,6 @@ what it adds to that is new spend. A *slot* is what one site has spent for one t
 A site whose ledger is lost or old takes its spend back from its peers; see `budgets.recovery`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

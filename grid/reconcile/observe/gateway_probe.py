@@ -4,8 +4,6 @@ The certificate must chain to the grid's CA, name the site and match one of its 
 failure has its own reason, distinct from being unreachable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import hashlib
@@ -68,7 +66,7 @@ class ProbeTarget:
 
 
 # (site, gateway). The gateway is ("", "") for the site's gatewayEndpoint.
-TargetKey = tuple[str, tuple[str, str]]
+type TargetKey = tuple[str, tuple[str, str]]
 
 
 def probe_targets(

@@ -1,7 +1,5 @@
 """Compute the prefix cache hit ratio over the last minute from lifetime counters."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from grid.reconcile.observe.latency import WINDOW_S

@@ -9,8 +9,6 @@ The operator never generates missing material, because a new CA would cut off ev
 and never quote its content.
 """
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass, field
 from pathlib import Path

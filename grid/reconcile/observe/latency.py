@@ -4,8 +4,6 @@ Buckets count from the engine's start, so two scrapes are subtracted. Without ne
 is kept. Like Prometheus's `histogram_quantile`, it interpolates linearly and caps at the last finite bound.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -14,7 +12,7 @@ WINDOW_S = 60.0
 _SHARE = 0.99
 
 # (upper bound, cumulative count), ascending and ending with +Inf.
-Buckets = tuple[tuple[float, float], ...]
+type Buckets = tuple[tuple[float, float], ...]
 
 
 @dataclass(frozen=True, slots=True)

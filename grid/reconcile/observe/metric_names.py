@@ -3,8 +3,6 @@
 Each list is in order of preference. An entry may select by label.
 """
 
-from __future__ import annotations
-
 
 def _vllm(name: str) -> tuple[str, ...]:
     """Return the names of a vLLM metric: the plain one, and the two forms that it has under Ray.

@@ -9,8 +9,6 @@ Only lines with a relevant metric name are parsed, which keeps large pages cheap
 values are ignored.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -95,7 +93,7 @@ class _Sample:
     at: float | None
 
 
-_Values = Mapping[str, tuple[float, ...]]
+type _Values = Mapping[str, tuple[float, ...]]
 
 
 def read_exposition(data: bytes, config: MetricsConfig) -> ScrapeResult:

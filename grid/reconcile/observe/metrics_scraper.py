@@ -3,8 +3,6 @@
 Each probe is a separate task with a timeout and a body size limit, so one bad provider cannot delay others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

@@ -1,7 +1,5 @@
 """Find the models of the providers that set `modelDiscovery`, by reading their servers' lists."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import re

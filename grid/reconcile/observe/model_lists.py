@@ -1,7 +1,5 @@
 """Read servers' model lists, so that a provider's status can report a misspelt model name."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -20,7 +18,7 @@ from grid.scoring.health import HealthState, ProviderPhase
 _EVERY_S = 30.0
 _TIMEOUT_S = 5.0
 # The list's URL and the provider's generation, so that an edit is checked at once.
-_Source = tuple[str, int]
+type _Source = tuple[str, int]
 
 
 class ListedModel(msgspec.Struct):

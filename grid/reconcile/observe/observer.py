@@ -1,7 +1,5 @@
 """Collect API caches, probe results and gossip into an ObservedState."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass, field

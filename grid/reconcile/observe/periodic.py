@@ -1,7 +1,5 @@
 """Run one periodic task per key, restarting it when its settings change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Mapping
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 A provider can name only keys of these Secrets, so it cannot make the operator send it any other credential.
 """
 
-from __future__ import annotations
-
 import re
 import ssl
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ held connection would miss a reloaded certificate, a new address and a listener 
 rest of the handshake is skipped for up to five minutes, while the certificates on both sides stay the same.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import ssl
@@ -26,7 +24,7 @@ REVERIFY_S = 300.0
 _SLOTS = 8
 _HANDSHAKE_GAP_S = 0.002
 
-Handshake = Callable[[Callable[[bytes], None]], Awaitable[TlsResult]]
+type Handshake = Callable[[Callable[[bytes], None]], Awaitable[TlsResult]]
 """A function that does a full TLS handshake with a gateway, and gives its callback the DER leaf."""
 
 

@@ -1,7 +1,5 @@
 """Work out where and how often each local provider is checked and scraped."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit

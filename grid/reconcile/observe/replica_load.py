@@ -4,8 +4,6 @@ Ratios are averaged and requests summed. Counters are compared with the same rep
 the differences are added up.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ Scrapes may carry credentials. So a name counts as a Service only if it resolves
 addresses, which are soon reused, are never cached.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

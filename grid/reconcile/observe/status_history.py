@@ -3,8 +3,6 @@
 The gateway's address may lead to a different replica each time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Read overlay ConfigMaps, so that a new leader can continue from the published overlays."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Read the topology ConfigMaps that the operator has written."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from grid.contract.names import LABEL_GATEWAY, LABEL_NETWORK, LABEL_TOPOLOGY

@@ -4,8 +4,6 @@ A TLS 1.2 server answers a ClientHello with its chain in the clear (RFC 5246, 7.
 decrypted or decoded. The answer proves no identity: use it only to notice that a verified chain has changed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -14,7 +12,7 @@ from collections.abc import Iterator
 
 from grid.dial import dial
 
-Chain = tuple[bytes, ...]
+type Chain = tuple[bytes, ...]
 """DER certificates, leaf first."""
 
 _HANDSHAKE_RECORD, _CERTIFICATE_MESSAGE = 22, 11

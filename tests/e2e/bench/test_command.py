@@ -1,7 +1,5 @@
 """The command's options, and one overload on a real lab."""
 
-from __future__ import annotations
-
 import secrets
 import shutil
 import threading

@@ -1,7 +1,5 @@
 """Figures from outcomes whose right answers are known, and the reports that show them."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from xml.etree import ElementTree as ET

@@ -1,7 +1,5 @@
 """Reading traces, and scaling them without losing their shared prefixes."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Generated workloads are repeatable and have the load that they state."""
 
-from __future__ import annotations
-
 import pytest
 
 from e2e.bench.batches import plan

@@ -1,7 +1,5 @@
 """Run a private copy of the grid-fleet lab, and build its third-party images without a registry."""
 
-from __future__ import annotations
-
 import secrets
 import shutil
 from pathlib import Path

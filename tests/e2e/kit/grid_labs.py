@@ -1,7 +1,5 @@
 """Run a private copy of the grid-edge lab on free host ports."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import shutil

@@ -1,7 +1,5 @@
 """Build scenario records for the verifier's tests."""
 
-from __future__ import annotations
-
 from e2e.lab.grid_lab import EAST, WEST
 from e2e.runner.observations import ACCEPTED, RENDERED, SYNCED, RevisionEvent, TrafficSample
 from e2e.runner.recorder import ScenarioRecord

@@ -1,7 +1,5 @@
 """The verifier's clients hide no failure, whether they send directly or through the relay."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Failover stages and percentiles computed from scenario records."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The JSON, JUnit and HTML reports are consistent, escaped and self-contained."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

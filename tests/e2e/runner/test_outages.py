@@ -1,7 +1,5 @@
 """A fault in a fleet explains only the failures that nothing could have avoided."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

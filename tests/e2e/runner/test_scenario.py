@@ -1,7 +1,5 @@
 """A scenario stops at the first failed step, keeps its evidence and always cleans up."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

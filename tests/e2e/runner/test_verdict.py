@@ -1,7 +1,5 @@
 """Only requests in flight at a killed process may fail, and every time has a bound."""
 
-from __future__ import annotations
-
 import pytest
 
 from e2e.bounds import Bound, LabTimings, default_bound

@@ -1,7 +1,5 @@
 """A soak's faults depend only on its seed, and its memory check tells growth from warm-up and noise."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

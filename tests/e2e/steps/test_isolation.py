@@ -1,7 +1,5 @@
 """Probe results count only together with their positive controls."""
 
-from __future__ import annotations
-
 import pytest
 
 from e2e.runner.scenario import CheckFailed, StepSkipped

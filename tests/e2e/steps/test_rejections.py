@@ -1,7 +1,5 @@
 """A rejection check passes only for the expected error."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Readiness needs one unexpired certificate per listener and for upstream mTLS."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

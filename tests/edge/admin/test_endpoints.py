@@ -1,7 +1,5 @@
 """The admin HTTP endpoints."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

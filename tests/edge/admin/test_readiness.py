@@ -1,7 +1,5 @@
 """Readiness by overlay age, route coverage, certificates and draining."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field

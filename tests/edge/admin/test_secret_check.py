@@ -1,7 +1,5 @@
 """A missing key file fails readiness while the loaded keys keep working."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx

@@ -1,7 +1,5 @@
 """The `/status` document and its TLS endpoint."""
 
-from __future__ import annotations
-
 import hashlib
 import ssl
 import time

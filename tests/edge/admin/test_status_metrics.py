@@ -1,7 +1,5 @@
 """Overlay and readiness gauges, and the removal of stale series."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from edge.admin.certificate_expiry import CertificateExpiry

@@ -1,7 +1,5 @@
 """Building clusters from the configuration and reusing them across reloads."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Key stickiness and weighted shares, through a gateway with real backends."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Active and passive health checks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Strategies, weights and panic mode, through a gateway with real backends."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import Counter

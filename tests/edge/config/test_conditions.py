@@ -1,7 +1,5 @@
 """Conditions are ANDed, and hold on the normalised path."""
 
-from __future__ import annotations
-
 import pytest
 from pydantic import ValidationError
 

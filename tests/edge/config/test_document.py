@@ -1,7 +1,5 @@
 """YAML parsing and source positions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

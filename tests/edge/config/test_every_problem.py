@@ -1,7 +1,5 @@
 """One validation run reports every problem exactly once."""
 
-from __future__ import annotations
-
 import textwrap
 from dataclasses import dataclass
 from pathlib import Path

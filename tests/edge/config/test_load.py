@@ -1,7 +1,5 @@
 """Configuration errors with their positions and spelling suggestions."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Path normalisation prevents rule bypasses."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

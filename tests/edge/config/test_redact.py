@@ -1,7 +1,5 @@
 """Secret redaction in configuration dumps."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.config.redact import REDACTED, redact

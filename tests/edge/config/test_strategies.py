@@ -1,7 +1,5 @@
 """Valid and invalid forms of `load_balancer_strategy`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

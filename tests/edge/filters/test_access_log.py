@@ -1,7 +1,5 @@
 """Access log fields, sampling and privacy."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

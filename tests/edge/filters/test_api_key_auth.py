@@ -1,7 +1,5 @@
 """API key authentication and key stripping."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """Body limits for declared and chunked lengths."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.filters.body_limit.filter import BodyLimit

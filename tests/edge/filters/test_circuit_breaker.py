@@ -1,7 +1,5 @@
 """Opening, probing and closing a cluster's circuit."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.chain import Attempt, Exchange

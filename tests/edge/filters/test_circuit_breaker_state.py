@@ -1,7 +1,5 @@
 """The circuit breaker state machine."""
 
-from __future__ import annotations
-
 from edge.filters.circuit_breaker.state import BreakerSettings, BreakerState, admit, forget_probe, record
 
 SETTINGS = BreakerSettings(failures=3, window_s=10, probe_s=30)

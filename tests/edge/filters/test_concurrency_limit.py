@@ -1,7 +1,5 @@
 """A concurrency slot is released exactly once, however the request ends."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.chain import Exchange

@@ -1,7 +1,5 @@
 """Filter state survives reloads only while it is in use."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

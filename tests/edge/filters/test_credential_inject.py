@@ -1,7 +1,5 @@
 """The provider's credential replaces the client's, and shows nowhere else."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The failure policy, through real gateways and with a manual clock."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

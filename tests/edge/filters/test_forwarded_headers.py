@@ -1,7 +1,5 @@
 """Forwarding headers are trusted only from trusted proxies."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.filters.forwarded_headers.filter import ForwardedHeaders

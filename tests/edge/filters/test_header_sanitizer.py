@@ -1,7 +1,5 @@
 """Internal headers are stripped from requests and responses."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.filters.header_sanitizer import HeaderSanitizer

@@ -1,7 +1,5 @@
 """Header changes apply in order and cannot touch framing headers."""
 
-from __future__ import annotations
-
 import pytest
 from pydantic import ValidationError
 

@@ -1,7 +1,5 @@
 """CIDR allow and deny lists."""
 
-from __future__ import annotations
-
 import pytest
 from pydantic import ValidationError
 

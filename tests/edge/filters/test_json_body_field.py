@@ -1,7 +1,5 @@
 """Model extraction rejects bodies that a backend could read differently."""
 
-from __future__ import annotations
-
 import json
 import re
 

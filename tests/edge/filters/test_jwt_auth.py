@@ -1,7 +1,5 @@
 """`jwt_auth` on a running gateway, with an OIDC issuer and a backend on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

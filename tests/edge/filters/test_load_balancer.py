@@ -1,7 +1,5 @@
 """Cluster lookup and per-request timeouts."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.filters.load_balancer.filter import LoadBalancer

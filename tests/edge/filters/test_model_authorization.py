@@ -1,7 +1,5 @@
 """Model grants per tenant."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.chain import McpMessage

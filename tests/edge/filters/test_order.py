@@ -1,7 +1,5 @@
 """Filter order validation and its messages."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

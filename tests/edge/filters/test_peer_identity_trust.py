@@ -1,7 +1,5 @@
 """Matching client certificates against trusted peers."""
 
-from __future__ import annotations
-
 import datetime as dt
 import hashlib
 from dataclasses import replace

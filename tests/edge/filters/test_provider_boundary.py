@@ -1,7 +1,5 @@
 """Customer credentials stay at the edge, and provider details stay behind it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.edge.kit.two_hops import response

@@ -1,7 +1,5 @@
 """Exact provider routes and the headers sent to the backend."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

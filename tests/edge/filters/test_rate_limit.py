@@ -1,7 +1,5 @@
 """Token bucket refill, table limits and state across reloads."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

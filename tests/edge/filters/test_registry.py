@@ -1,7 +1,5 @@
 """Building filter chains, including Praxis AI's configurations."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Request ID validation, generation and echo."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.filters.request_id.filter import RequestId

@@ -1,7 +1,5 @@
 """Every request is counted once, by its outcome."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.chain import Exchange, refuse

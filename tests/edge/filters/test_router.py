@@ -1,7 +1,5 @@
 """The most specific route that matches decides, however the path is spelled."""
 
-from __future__ import annotations
-
 import pytest
 from pydantic import ValidationError
 

@@ -1,7 +1,5 @@
 """The static_response filter."""
 
-from __future__ import annotations
-
 from edge.chain import Response
 from edge.filters.static_response.filter import StaticResponse
 from tests.edge.kit.filter_bench import FilterHarness

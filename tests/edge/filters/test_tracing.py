@@ -1,7 +1,5 @@
 """The `tracing` filter, alone and in a real gateway that exports to an OTLP/HTTP receiver."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

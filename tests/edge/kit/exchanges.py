@@ -1,7 +1,5 @@
 """Builders of requests, peers and exchanges with a manual clock, for filter and chain tests."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from edge.chain import Chain, Exchange

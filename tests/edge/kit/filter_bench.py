@@ -1,7 +1,5 @@
 """Run single filters in tests, with a manual clock."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping
 from dataclasses import dataclass, field

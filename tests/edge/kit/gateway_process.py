@@ -1,7 +1,5 @@
 """Run `praxis-edge` as a real process, and steer requests to one of its workers."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Run an in-process gateway from configuration text, on free loopback ports."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import textwrap

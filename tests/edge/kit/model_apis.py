@@ -1,7 +1,5 @@
 """Requests and responses of each model API, shaped as in the vendors' references."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 

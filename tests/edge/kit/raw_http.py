@@ -1,7 +1,5 @@
 """An HTTP client that sends raw bytes, parses responses strictly and detects truncation."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

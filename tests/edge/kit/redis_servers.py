@@ -1,7 +1,5 @@
 """A real Redis or Valkey server that a test can pause and kill, and gateways that use it."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

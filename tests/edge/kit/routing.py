@@ -1,7 +1,5 @@
 """Builders for candidates, overlays and snapshots."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from edge.routing.placement import Placement, PlacementRules, Session, place

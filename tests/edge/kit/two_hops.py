@@ -1,7 +1,5 @@
 """An edge and provider gateways in this process, connected by mutual TLS."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Usage by tenant and model, and its bounds."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.money.tokens.token_usage import UsageReader

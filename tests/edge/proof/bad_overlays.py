@@ -1,7 +1,5 @@
 """One invalid overlay document per kind of error."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Any

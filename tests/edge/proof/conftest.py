@@ -1,7 +1,5 @@
 """Run these tests on uvloop, as the gateway does."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 

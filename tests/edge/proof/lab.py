@@ -8,8 +8,6 @@ and simulators run in-process so that it can stop them. Routing decisions are re
 request id.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import itertools

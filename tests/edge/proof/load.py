@@ -1,7 +1,5 @@
 """Continuous client traffic that records each request's start time and outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Overlay routing with real processes: no restarts, replays or ineligible providers."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The request path touches no file and no socket: every filter runs under a guard that would notice."""
 
-from __future__ import annotations
-
 import hashlib
 import sys
 import threading

@@ -1,7 +1,5 @@
 """The official clients work through the gateway as against the backend itself."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

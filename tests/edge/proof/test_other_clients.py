@@ -1,7 +1,5 @@
 """curl and ab work through the gateway, with and without keep-alive."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The grid-edge configurations are valid, secure and serve requests."""
 
-from __future__ import annotations
-
 import re
 import ssl
 import subprocess

@@ -1,7 +1,5 @@
 """Recorded responses of real providers pass through unchanged, however they are fragmented."""
 
-from __future__ import annotations
-
 import json
 import random
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Canary secrets and prompts never leak into the gateway's output."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import logging

@@ -4,8 +4,6 @@ Checks for corruption, leaks and uncounted requests. Runs a few seconds by defau
 `long` tests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import hashlib

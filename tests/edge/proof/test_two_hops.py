@@ -1,7 +1,5 @@
 """Customer, peer and provider credentials stay separate across two gateways."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

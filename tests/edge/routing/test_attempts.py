@@ -1,7 +1,5 @@
 """A request is tried a bounded number of times, within a bounded time."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.routing.attempts import AttemptBudget

@@ -1,7 +1,5 @@
 """Model listings and coverage counts include only routable models."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.routing.coverage import coverage, is_covered, routable

@@ -1,7 +1,5 @@
 """Overlay age states and hard expiry."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

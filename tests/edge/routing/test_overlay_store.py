@@ -1,7 +1,5 @@
 """A bad, empty, missing, old or foreign document keeps the last good one, and is counted by its reason."""
 
-from __future__ import annotations
-
 import gc
 import hashlib
 

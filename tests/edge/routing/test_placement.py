@@ -1,7 +1,5 @@
 """Session stickiness, rebinding, tenant isolation and secret rotation."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

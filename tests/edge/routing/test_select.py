@@ -1,7 +1,5 @@
 """Candidate selection order and decision reasons."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Indexing an overlay by rank and configured clusters."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

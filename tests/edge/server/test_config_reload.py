@@ -1,7 +1,5 @@
 """Configuration hot reload detects every way of replacing a file."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import AsyncGenerator

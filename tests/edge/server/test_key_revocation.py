@@ -1,7 +1,5 @@
 """A removed API key stops working, whether or not the rest of the configuration is valid."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import sys

@@ -1,7 +1,5 @@
 """Serving, reloading under load, load shedding and draining."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

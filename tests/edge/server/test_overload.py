@@ -1,7 +1,5 @@
 """Overload thresholds and their metric labels."""
 
-from __future__ import annotations
-
 import contextlib
 import resource
 from pathlib import Path

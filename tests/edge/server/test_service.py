@@ -1,7 +1,5 @@
 """Shed requests skip the filters but are counted and logged."""
 
-from __future__ import annotations
-
 import json
 
 from edge.chain import Chain, Reply, Request, Response, Step

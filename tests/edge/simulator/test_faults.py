@@ -1,7 +1,5 @@
 """Fault shares, request counts and durations."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.simulator.faults import FaultInjector, InvalidFault

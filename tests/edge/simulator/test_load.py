@@ -1,7 +1,5 @@
 """Queue order, capacity and prefix cache eviction."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The simulator's API and faults, through the official OpenAI client."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

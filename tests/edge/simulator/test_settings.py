@@ -1,7 +1,5 @@
 """Flags win over variables, and addresses follow the pod."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.simulator.faults import KINDS

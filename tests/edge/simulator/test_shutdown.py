@@ -1,7 +1,5 @@
 """SIGTERM loses no request on a connection that a gateway keeps alive, and no connection is left open."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import socket

@@ -1,7 +1,5 @@
 """The simulator starts, logs its address and exits on a signal."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """Tokenizer round trips and seeded output."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

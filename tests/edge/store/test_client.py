@@ -1,7 +1,5 @@
 """The store's options, connection and lifetime, against real Redis and Valkey servers."""
 
-from __future__ import annotations
-
 import json
 import logging
 import tempfile

@@ -1,7 +1,5 @@
 """Log batching, ordering and counted drops."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

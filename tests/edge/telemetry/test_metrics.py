@@ -1,7 +1,5 @@
 """Metric label sets cover every code in the source."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Request IDs are unique, of fixed length and prefixed."""
 
-from __future__ import annotations
-
 from edge.telemetry.request_ids import RequestIdGenerator
 
 PREFIX = "0123456789abcdef"

@@ -1,7 +1,5 @@
 """Run a test gateway with one listener on a free port, one chain and one or more clusters."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager

@@ -5,8 +5,6 @@
 Two parsers get the same reads, one with the extension and one without, and must agree after each.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib.util
 import random

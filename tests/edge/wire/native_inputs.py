@@ -1,7 +1,5 @@
 """Inputs for `native_fuzz`: valid messages, smuggling shapes, and damaged versions of both."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from edge.wire.framing import METHODS

@@ -5,8 +5,6 @@ rejection (4xx or 5xx) closes the connection unless the request was complete. By
 evaluated separately.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

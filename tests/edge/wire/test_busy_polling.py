@@ -1,7 +1,5 @@
 """With busy polling enabled, the gateway polls during traffic and sleeps otherwise."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The chunk fast path agrees with the parser on split and corrupted input."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """The engine with curl, ab and httpx."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import AsyncIterator

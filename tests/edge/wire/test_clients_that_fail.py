@@ -1,7 +1,5 @@
 """Clients that leave, stall, trickle or flood: their work ends at once and what they can cost is bounded."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

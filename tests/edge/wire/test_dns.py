@@ -1,7 +1,5 @@
 """Concurrent DNS lookups are shared and survive cancellation."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Graceful drain of listeners, idle connections and requests in flight."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The bytes of encoded heads."""
 
-from __future__ import annotations
-
 import pytest
 
 from edge.wire.encoder import host_line, reply_head, request_head

@@ -1,7 +1,5 @@
 """Expect: 100-continue is answered here, after the head phase and only when the body is still to come."""
 
-from __future__ import annotations
-
 from edge.chain import Exchange, Response, Step, Traits, refuse
 from edge.wire.limits import Limits
 from tests.edge.kit.raw_http import client, get

@@ -1,7 +1,5 @@
 """Another endpoint, then another cluster, is tried only while no byte has left, and only so often."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import resource

@@ -1,7 +1,5 @@
 """The framing rules, and the released shortcut for common heads."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import strategies as st
 

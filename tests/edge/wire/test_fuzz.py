@@ -4,8 +4,6 @@ Runs 15 s per side; EDGE_FUZZ_S=600 runs ten minutes in total. The seed is print
 EDGE_FUZZ_SEED.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

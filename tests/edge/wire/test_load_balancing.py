@@ -1,7 +1,5 @@
 """Strategies keep the weights, reach every endpoint, and move only the keys that must move."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Sequence

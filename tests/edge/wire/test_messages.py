@@ -1,7 +1,5 @@
 """Header setters prevent header injection."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -3,8 +3,6 @@
 The long run draws a seed and prints it. EDGE_FUZZ_SEED repeats it.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

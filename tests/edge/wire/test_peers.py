@@ -3,8 +3,6 @@
 Requests that only the gateway rejects are listed by reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import socket

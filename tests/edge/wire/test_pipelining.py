@@ -1,7 +1,5 @@
 """Pipelined requests get their responses in order."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The pool hands out the newest usable connection, dials when there is none, and never loses count."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Proxying of every body framing, without hop-by-hop headers."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.edge.kit.raw_http import client, get, post

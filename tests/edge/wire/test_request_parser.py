@@ -1,7 +1,5 @@
 """Request parsing is independent of read boundaries and uses bounded memory."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """Response parsing is independent of read boundaries and detects ambiguous framing."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """The request smuggling corpus, sent whole and byte by byte."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

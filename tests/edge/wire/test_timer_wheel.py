@@ -1,7 +1,5 @@
 """Timers fire shortly after their deadline, are cheap to reschedule and leak no references."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Downstream TLS and upstream mTLS: verification and certificate reload."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from contextlib import suppress

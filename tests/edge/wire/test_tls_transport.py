@@ -1,7 +1,5 @@
 """The TLS transport against in-memory OpenSSL: fragmentation, shutdown and buffering."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Iterable

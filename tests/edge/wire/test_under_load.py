@@ -3,8 +3,6 @@
 Some seconds by default; EDGE_LOAD_S=120 for longer. The seed is printed, EDGE_LOAD_SEED repeats it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """Upstream failures reach the client as errors, and suspect connections are not reused."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """Lines from several pipes reach the output whole."""
 
-from __future__ import annotations
-
 import os
 import random
 

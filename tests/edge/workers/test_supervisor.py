@@ -1,7 +1,5 @@
 """Two real worker processes behind one listener. Pausing one steers new connections to the other."""
 
-from __future__ import annotations
-
 import json
 import signal
 import socket

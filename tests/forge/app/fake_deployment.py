@@ -1,7 +1,5 @@
 """An in-memory two-pod Deployment with simulated controllers and kubelets."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Intermediate CAs, authorities in Secrets and names from templates, with real keys in fake clusters."""
 
-from __future__ import annotations
-
 import ssl
 from base64 import b64decode
 from contextlib import suppress

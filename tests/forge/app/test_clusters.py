@@ -1,7 +1,5 @@
 """`up` and `down` of clusters, load balancers and images, interrupted at every point."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

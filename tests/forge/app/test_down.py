@@ -1,7 +1,5 @@
 """`down` keeps the user's files in the state directory."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`ls` and `gc` find labs from any directory and recognize orphans."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Faults last until restored, and restore correctly after an interruption."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

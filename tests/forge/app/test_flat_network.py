@@ -1,7 +1,5 @@
 """Flat networks: their ranges, their routes as resources, and what is refused."""
 
-from __future__ import annotations
-
 import json
 from ipaddress import IPv4Network
 from itertools import combinations

@@ -1,7 +1,5 @@
 """The dependency graphs of the reference environments have the expected levels."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Lab discovery for commands run without `--config`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Links as resources, the faults on top of them, and what is refused before any change."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Followed logs yield each line once across restarts, replacements and engine errors."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Objects that forge.yaml no longer lists are pruned from a cluster that remains."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

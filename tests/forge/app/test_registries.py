@@ -1,7 +1,5 @@
 """Registries and pushes in the plan and its run."""
 
-from __future__ import annotations
-
 import json
 import tomllib
 

@@ -1,7 +1,5 @@
 """Service commands validate before stopping anything, and can be cancelled while waiting."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

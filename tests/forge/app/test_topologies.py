@@ -1,7 +1,5 @@
 """The reference environment files plan unmodified, without changing the host."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

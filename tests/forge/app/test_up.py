@@ -1,7 +1,5 @@
 """`up` converges on forge.yaml, reports failures and is idempotent."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Inject and restore workload faults, preserving concurrent changes."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import nullcontext
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Shell completion of commands, flags and the names in a lab."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

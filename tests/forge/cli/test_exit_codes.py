@@ -1,7 +1,5 @@
 """Exit codes, including their precedence when two errors coincide."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

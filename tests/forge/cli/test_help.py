@@ -1,7 +1,5 @@
 """Help text, usage errors and the precedence of global flags."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.cli.main import run

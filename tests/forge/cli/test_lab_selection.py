@@ -1,7 +1,5 @@
 """Read-only commands find a running lab, changing ones never guess, and hints work when pasted."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """JSON is the only thing on stdout, errors have codes and exit codes, a terminal gets a live block."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

@@ -1,7 +1,5 @@
 """The first signal cancels, the second kills all children, and a late one keeps the exit code."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

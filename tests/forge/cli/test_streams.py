@@ -1,7 +1,5 @@
 """Commands finish their work despite closed pipes, closed streams and a full disk."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """An in-process embedded API with a manual clock and no network."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Mapping

@@ -7,8 +7,6 @@ request/response pairs depend on each other. Every mismatch is printed, and coun
 oracle_differences.md explains it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ Each exchange starts from the last object in the recording, so mismatches do not
 UIDs, names in the path and printing belong to other layers and are not compared.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import re

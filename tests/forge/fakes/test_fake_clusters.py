@@ -1,7 +1,5 @@
 """The fake cluster driver satisfies the same contract as the real ones."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The fake host satisfies the same contract as the real ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.plan.interfaces.host import Host

@@ -1,7 +1,5 @@
 """The in-memory Kubernetes client satisfies the port's contract."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube

@@ -1,7 +1,5 @@
 """In-memory key material satisfies the same contract as the on-disk implementation."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The on-disk harness for the key material contract."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import dataclass, field
 from pathlib import Path

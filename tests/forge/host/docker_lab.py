@@ -1,7 +1,5 @@
 """Fixtures for container host tests. Each pytest worker has its own subnet."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests that Docker and Podman must both pass, beyond the Host contract. Needs an `engine` fixture."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import random

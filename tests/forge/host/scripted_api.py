@@ -1,7 +1,5 @@
 """A scripted plain-HTTP API server, for failures that a real one cannot produce on demand."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Callable, Iterator

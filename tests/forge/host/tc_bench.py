@@ -4,8 +4,6 @@ The namespaces stand for the containers of a dual-stack lab. Cluster east has a 
 routes the pod range of west through its gateway, as a flat network does.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -1,7 +1,5 @@
 """Subprocess output, cancellation and cleanup."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

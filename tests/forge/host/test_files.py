@@ -1,7 +1,5 @@
 """Path confinement and atomic writes of lab files."""
 
-from __future__ import annotations
-
 import os
 import stat
 import subprocess

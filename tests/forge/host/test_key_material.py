@@ -1,7 +1,5 @@
 """The key material contract on disk, with permissions and crash recovery."""
 
-from __future__ import annotations
-
 import os
 import ssl
 import subprocess

@@ -1,7 +1,5 @@
 """A container sees a renewed certificate through its mount, without being started again."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Finding and removing an environment's leftovers by label."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.host import leftovers

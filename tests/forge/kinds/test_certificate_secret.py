@@ -1,7 +1,5 @@
 """Creation, renewal and ownership of certificate Secrets."""
 
-from __future__ import annotations
-
 import threading
 from base64 import b64decode
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Desired state and apply for clusters, load balancers and images."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Desired state and dependencies of CAs, certificates and secrets."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 
 import pytest

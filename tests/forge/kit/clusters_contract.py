@@ -10,8 +10,6 @@ Subclass ClustersContract and provide these fixtures:
 `clean` removes whatever a test created.
 """
 
-from __future__ import annotations
-
 import stat
 import threading
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Simulate macOS with Docker Desktop: no route to containers, callers from afar, and no Linux-only calls."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

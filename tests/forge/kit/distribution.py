@@ -1,7 +1,5 @@
 """CNCF Distribution, from Debian: as a process, and as a stand-in for the `registry` image."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

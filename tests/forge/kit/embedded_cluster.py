@@ -1,7 +1,5 @@
 """An embedded cluster in a subprocess, with HTTP and kubectl clients."""
 
-from __future__ import annotations
-
 import os
 import signal
 import ssl

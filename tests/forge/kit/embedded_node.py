@@ -1,7 +1,5 @@
 """An embedded cluster with a node, driven by the real kubectl."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import json

@@ -1,7 +1,5 @@
 """In-memory cluster, image and PKI adapters."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path

@@ -10,8 +10,6 @@ state). Calls are named create_cluster, start_cluster, stop_cluster, remove_clus
 the cluster's name in forge.yaml, and build_image or load_image plus an image reference.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 import zlib

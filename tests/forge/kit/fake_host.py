@@ -13,8 +13,6 @@ select its behaviour:
     no-such-program...   cannot be started
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 import time

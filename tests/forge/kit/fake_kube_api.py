@@ -5,8 +5,6 @@ built-in kinds and applied CRDs. Controllers act instantly: Deployments become a
 addresses (from the pool for LoadBalancers) and service accounts get tokens.
 """
 
-from __future__ import annotations
-
 import copy
 import itertools
 import threading

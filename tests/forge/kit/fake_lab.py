@@ -1,7 +1,5 @@
 """A lab on a fake machine: a folder with a forge.yaml, and the use cases bound to the machine."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ A Shelf holds the state and outlives each FakeMaterial, as a disk outlives a com
 `PRIVATE KEY <name> <number>`, so that tests can detect leaks.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import threading

@@ -13,8 +13,6 @@ Subclass HostContract (or RealHostContract if the host runs real programs) and p
 `clean` removes whatever a test created.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

@@ -3,8 +3,6 @@
 Subclass KubeContract and provide a `kube` fixture. Each test uses its own namespace.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Iterator, Sequence

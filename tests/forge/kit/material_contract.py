@@ -6,8 +6,6 @@ Subclass MaterialContract and provide this fixture:
            the clock and corrupt files
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Protocol
 

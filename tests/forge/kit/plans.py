@@ -1,7 +1,5 @@
 """Small builders of plan values, with defaults."""
 
-from __future__ import annotations
-
 from forge.plan.fingerprint import fingerprint
 from forge.plan.reports.text import need_text
 from forge.plan.resources import HealthCheck, NetworkResource, ProbeType, ServiceResource

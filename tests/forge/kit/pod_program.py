@@ -6,8 +6,6 @@ GET /file/PATH  a file, from the working directory
 GET /ready      200 once the file `ready` is there, or READY_FILE is unset
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """The `praxis-forge` command as a user runs it, on a folder of its own."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

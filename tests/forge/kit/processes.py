@@ -1,7 +1,5 @@
 """Specs and programs for tests of supervised processes."""
 
-from __future__ import annotations
-
 import os
 import sys
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Each has the original's volume, command and stop signal, and a script from `entrypoints` that starts it alike.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Serves the read side of the OCI distribution API: `/v2/`, manifests by tag or di
 enables HTTP Basic auth. With `hold` set, it sends half of the layer and then trickles data.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hashlib

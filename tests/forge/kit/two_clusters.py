@@ -1,7 +1,5 @@
 """A private copy of the two-clusters lab with a free port and, on Docker, substitute images."""
 
-from __future__ import annotations
-
 import shutil
 import urllib.request
 from pathlib import Path

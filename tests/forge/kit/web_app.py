@@ -1,7 +1,5 @@
 """A uvicorn application, installed on KIND from a Helm chart, for the edit loop's tests and benchmark."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import shutil

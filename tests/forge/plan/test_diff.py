@@ -1,7 +1,5 @@
 """The verb and cause for each combination of desired, observed and recorded state."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

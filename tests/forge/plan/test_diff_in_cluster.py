@@ -1,7 +1,5 @@
 """Diffing of in-cluster resources: in-place updates and propagation."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

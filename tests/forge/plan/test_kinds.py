@@ -1,7 +1,5 @@
 """The table of traits and the catalog describe the same kinds."""
 
-from __future__ import annotations
-
 from forge.catalog import KINDS
 from forge.plan.interfaces.resource_kind import SequenceKind
 from forge.plan.kinds import TRAITS

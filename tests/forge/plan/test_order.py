@@ -1,7 +1,5 @@
 """Plan steps are sorted topologically and wait only for pending dependencies."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Dropped stack steps are removed after the remaining ones are applied."""
 
-from __future__ import annotations
-
 from forge.plan.order import order
 from forge.plan.reports.text import need_text
 from forge.plan.values import Change, Desired, Key, Need, Verb

@@ -1,7 +1,5 @@
 """Graph output has every resource and no implied edge, in all three formats."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Mapping
 

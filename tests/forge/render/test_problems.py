@@ -1,7 +1,5 @@
 """Problems render as compiler-style diagnostics, safe for terminals, and as machine-readable data."""
 
-from __future__ import annotations
-
 import json
 import re
 

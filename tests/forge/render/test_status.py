@@ -1,7 +1,5 @@
 """The status table fits the terminal without cutting a name."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.plan.reports.status import LabStatus, resource_status

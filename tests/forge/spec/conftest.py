@@ -1,7 +1,5 @@
 """Run parser tests with both libyaml and pure PyYAML."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

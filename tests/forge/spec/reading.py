@@ -1,7 +1,5 @@
 """Load small configurations and format their problems for assertions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

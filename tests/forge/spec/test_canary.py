@@ -1,7 +1,5 @@
 """A canary secret never appears in errors, warnings, excerpts or output."""
 
-from __future__ import annotations
-
 import json
 import traceback
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Defaults and limits of certificates and generated secrets."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import HEAD, load_text, problems

@@ -1,8 +1,7 @@
 """Every validation rule is registered."""
 
-from __future__ import annotations
-
 import inspect
+from annotationlib import Format, get_annotations
 from types import ModuleType
 
 from forge.spec.checks import FILE_RULES, RULES, USE_RULES
@@ -58,7 +57,8 @@ def _rules(module: ModuleType) -> set[str]:
         for name, function in inspect.getmembers(module, inspect.isfunction)
         if function.__module__ == module.__name__
         and not name.startswith("_")
-        and str(inspect.signature(function).return_annotation) in ("Iterator[Problem]", "Iterable[Problem]")
+        and get_annotations(function, format=Format.STRING).get("return")
+        in ("Iterator[Problem]", "Iterable[Problem]")
     }
 
 

@@ -1,7 +1,5 @@
 """Every configuration error code has an explain page, and every page has a code."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Template parsing, path lookup and value formatting."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Accepted values and error messages of the field types."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

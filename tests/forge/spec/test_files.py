@@ -1,7 +1,5 @@
 """File lookup: root confinement, symlinks and size limits."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

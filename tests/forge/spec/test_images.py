@@ -1,7 +1,5 @@
 """The forms of an image's `load` field."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import HEAD, load_text

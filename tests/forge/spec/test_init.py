@@ -1,7 +1,5 @@
 """The starter file is valid and documented."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.app.templates import name_that_fits

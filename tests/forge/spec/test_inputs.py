@@ -1,7 +1,5 @@
 """Substitution of declared `${env:NAME}` inputs."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import HEAD, load_text, problems, told

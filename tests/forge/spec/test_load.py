@@ -1,7 +1,5 @@
 """Loading returns a configuration, or all problems with their locations."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 from typing import Any

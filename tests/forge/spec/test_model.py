@@ -1,7 +1,5 @@
 """The schema accepts every camelCase key and yields frozen models."""
 
-from __future__ import annotations
-
 import pytest
 from pydantic import BaseModel, ValidationError
 

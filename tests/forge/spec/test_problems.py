@@ -1,7 +1,5 @@
 """Problems are sorted by location and deduplicated."""
 
-from __future__ import annotations
-
 from forge.errors import ForgeError, Place
 from forge.spec.problems import ConfigErrors, Problem, Severity, by_place
 

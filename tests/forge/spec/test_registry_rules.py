@@ -1,7 +1,5 @@
 """Validation of spec.registry and of an image's `push`, build arguments and live updates."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import HEAD, load_text, problems, told

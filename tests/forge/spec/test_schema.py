@@ -1,7 +1,5 @@
 """The JSON Schema describes every key and agrees with the models."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Schema error messages suggest corrections and quote no values."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import problems

@@ -1,7 +1,5 @@
 """`config show` output reloads, can include defaults and masks secrets."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Model paths map to source locations, even after invalid elements are dropped."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.errors import Place

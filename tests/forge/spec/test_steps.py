@@ -1,7 +1,5 @@
 """Required and templated fields of each step type."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.spec.schema_lookup import step_types

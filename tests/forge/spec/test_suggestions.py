@@ -1,7 +1,5 @@
 """Valid keys and typo suggestions."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.spec.schema_lookup import description_at, keys_at, step_types

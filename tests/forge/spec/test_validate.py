@@ -1,7 +1,5 @@
 """Validation continues past invalid elements."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.spec.parser.compose import compose

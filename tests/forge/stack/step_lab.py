@@ -1,7 +1,5 @@
 """Apply stacks step by step to real or fake clusters."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace

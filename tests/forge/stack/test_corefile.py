@@ -1,7 +1,5 @@
 """Adding a forward zone is idempotent and preserves the rest of the Corefile."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

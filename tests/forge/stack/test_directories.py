@@ -1,7 +1,5 @@
 """Directory listings are recursive, sorted and bounded."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

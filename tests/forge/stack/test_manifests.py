@@ -1,7 +1,5 @@
 """Manifest parsing, source locations and error reports."""
 
-from __future__ import annotations
-
 import json
 import re
 

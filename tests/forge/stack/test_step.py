@@ -1,7 +1,5 @@
 """A step type is one module and one line of registration, as CONTRIBUTING.md shows."""
 
-from __future__ import annotations
-
 import inspect
 import shutil
 import subprocess

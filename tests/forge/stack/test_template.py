@@ -1,7 +1,5 @@
 """Template rendering and its errors."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

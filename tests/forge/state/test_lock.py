@@ -1,7 +1,5 @@
 """The state lock is exclusive, names its holder, times out and is released by a crash."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

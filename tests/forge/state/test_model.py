@@ -1,7 +1,5 @@
 """State round-trips through JSON; other versions are migrated or refused."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

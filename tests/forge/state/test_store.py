@@ -1,7 +1,5 @@
 """The state file is written atomically, is private and can be recovered after corruption."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

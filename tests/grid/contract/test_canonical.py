@@ -1,7 +1,5 @@
 """RFC 8785 number formats, key order and string escapes."""
 
-from __future__ import annotations
-
 import json
 import struct
 from pathlib import Path

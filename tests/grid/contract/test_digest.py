@@ -1,7 +1,5 @@
 """Fields covered by the content digest, and stable candidate ids."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

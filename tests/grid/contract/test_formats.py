@@ -1,7 +1,5 @@
 """Parsing of the legacy envelope and flat overlay formats."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """Conversion between RFC 3339 timestamps and Unix seconds."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

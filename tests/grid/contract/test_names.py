@@ -1,7 +1,5 @@
 """Overlay ConfigMap names are valid DNS labels and do not collide when truncated."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

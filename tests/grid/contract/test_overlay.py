@@ -1,7 +1,5 @@
 """Identifier validation and revision labels."""
 
-from __future__ import annotations
-
 import pytest
 
 from grid.contract.overlay import Format, Overlay, is_identifier

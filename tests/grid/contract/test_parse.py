@@ -1,7 +1,5 @@
 """Overlay validation: any input parses or raises OverlayRejected with the right reason."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from typing import Any

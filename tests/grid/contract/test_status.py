@@ -1,7 +1,5 @@
 """Encoding and validation of the gateway status schema."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

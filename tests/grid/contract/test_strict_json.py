@@ -1,7 +1,5 @@
 """Size, depth and syntax limits for untrusted JSON."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Overlay serialisation is deterministic and round-trips."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 

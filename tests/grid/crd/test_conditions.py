@@ -1,7 +1,5 @@
 """A condition keeps its lastTransitionTime while its status is unchanged."""
 
-from __future__ import annotations
-
 from grid.crd.base import Condition
 from grid.crd.conditions import MAX_MESSAGE, ConditionUpdate, conditions
 

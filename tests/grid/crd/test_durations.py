@@ -1,7 +1,5 @@
 """Duration parsing and fallback to defaults."""
 
-from __future__ import annotations
-
 import pytest
 
 from grid.crd.durations import is_duration, seconds

@@ -1,7 +1,5 @@
 """Defaults and validation errors of the resource models."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

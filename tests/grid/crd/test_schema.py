@@ -1,7 +1,5 @@
 """The committed CRDs match the models and accept everything that the published CRDs accept."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

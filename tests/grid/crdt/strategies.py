@@ -4,8 +4,6 @@ Arbitrary values can be unreachable states, such as two registers with the same 
 Generating histories covers every reachable state and no others.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Every CRDT merge is commutative, associative and idempotent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

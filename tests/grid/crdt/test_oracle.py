@@ -3,8 +3,6 @@
 A crashed site keeps only its write-ahead counter. A site can also be replaced by an old copy of itself.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 import pytest

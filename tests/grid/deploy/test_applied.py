@@ -1,7 +1,5 @@
 """Apply the manifests in file name order and run the operator from them."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """The API server accepts the manifests, and RBAC grants only the needed permissions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The image builds offline, and every entry point runs in it as an unprivileged user."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A real API to test against: an embedded cluster in this process, with its kubeconfig and Grid's CRDs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -3,8 +3,6 @@
 It is held to the same contract tests as the real client. Status is a subresource: applying an object leaves it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import AsyncIterator, Mapping

@@ -3,8 +3,6 @@
 The grid is the lab's: two edges and two providers, one pair in us-east and one in eu-west, seen from edge-control.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """Offers and views for tests: a healthy, measured provider in us-east by default."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

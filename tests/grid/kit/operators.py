@@ -1,7 +1,5 @@
 """Certificates, processes and API readers for operator tests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

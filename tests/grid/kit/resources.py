@@ -1,7 +1,5 @@
 """Builders of API resources: minimal by default, with per-test additions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -8,8 +8,6 @@ restarted, and their clocks have offsets and drift. Encryption is off because it
 Push/pull is reliable while both ends are alive and connected.
 """
 
-from __future__ import annotations
-
 import hashlib
 import heapq
 import random

@@ -4,8 +4,6 @@ Each operator gossips on its own loopback address. Provider sites have a stub ga
 handshakes. edge-control is an edge site, and the only one that renders an overlay.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

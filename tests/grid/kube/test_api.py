@@ -1,7 +1,5 @@
 """KubeApi contract tests, run against the real client, a site's folder and the fake."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Exponential backoff with jitter, a cap and Retry-After."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Malformed API responses and kubeconfigs raise KubeError."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence

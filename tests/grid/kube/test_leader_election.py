@@ -1,7 +1,5 @@
 """Lease acquisition, renewal, expiry and release."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

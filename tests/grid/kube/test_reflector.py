@@ -1,7 +1,5 @@
 """The reflector stays in sync through closed watches, 410s, error bursts and reordered events."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

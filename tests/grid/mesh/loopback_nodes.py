@@ -1,7 +1,5 @@
 """Mesh nodes with short timeouts on loopback sockets, recording their events."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

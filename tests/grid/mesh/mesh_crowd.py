@@ -3,8 +3,6 @@
 Each publishes its state every 10 s, like an operator with one provider. Exits when stdin closes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

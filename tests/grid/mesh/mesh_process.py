@@ -4,8 +4,6 @@ Prints a JSON line whenever its live members or facts change, and publishes each
 lane.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Run mesh nodes as processes and track their members and facts from their output."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

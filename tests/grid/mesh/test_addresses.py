@@ -1,7 +1,5 @@
 """Address parsing and cached DNS resolution."""
 
-from __future__ import annotations
-
 import pytest
 
 from grid.mesh.addresses import AddressResolver, HostPort, split, split_url

@@ -1,7 +1,5 @@
 """Checkpoints round-trip, and invalid text reads as empty."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

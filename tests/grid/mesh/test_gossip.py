@@ -1,7 +1,5 @@
 """Translation of SWIM events to members and capacities, and publish scheduling."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable
 

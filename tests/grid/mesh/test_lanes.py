@@ -1,7 +1,5 @@
 """Lane payloads round-trip, and invalid ones leave the stored values intact."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """Lane state converges after simulated failures, removals and lost checkpoints."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Only the leader's Pod has the mesh label."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from grid.kube.api import POD, ResourceKind

@@ -1,7 +1,5 @@
 """The metadata, address and certificate that a site gossips."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Starting, rekeying and stopping SWIM nodes from GridNetworks and Secrets."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

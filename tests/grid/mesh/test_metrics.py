@@ -1,7 +1,5 @@
 """Mesh metrics reflect the SWIM nodes' state."""
 
-from __future__ import annotations
-
 import pytest
 
 from grid.mesh.metrics import MeshMetrics

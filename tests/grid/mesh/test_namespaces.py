@@ -1,7 +1,5 @@
 """Five hosts in network namespaces converge after partitions and packet loss."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Checkpoints survive restarts and concurrent writers."""
 
-from __future__ import annotations
-
 import pytest
 
 from grid.kube.api import CONFIG_MAP, KubeError

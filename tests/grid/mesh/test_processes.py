@@ -1,7 +1,5 @@
 """Mesh processes converge after being killed, paused and flooded."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """Size, time and connection limits of TCP push/pull."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections import Counter

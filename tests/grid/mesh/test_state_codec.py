@@ -1,7 +1,5 @@
 """Provider records round-trip with their age, and invalid ones are rejected."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 from typing import Any

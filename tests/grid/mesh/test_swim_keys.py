@@ -1,7 +1,5 @@
 """Reading gossip keys from a Secret without leaking them in errors."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

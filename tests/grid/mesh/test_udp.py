@@ -1,7 +1,5 @@
 """Joining, failure detection, key rotation and authentication over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Determinism, size limits and revisions of rendered overlays."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 from random import Random

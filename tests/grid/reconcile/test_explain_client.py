@@ -1,7 +1,5 @@
 """The explain client finds the leader or reports why it cannot."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The reconcile loop converges and goes idle despite API errors and invalid objects."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

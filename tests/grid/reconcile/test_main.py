@@ -1,7 +1,5 @@
 """Help and output of the grid-operator command."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """Operator processes against an API server, with simulators and TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """Hysteresis and limits in the admission state machine."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable
 from itertools import pairwise

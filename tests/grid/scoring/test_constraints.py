@@ -1,7 +1,5 @@
 """Hard constraints reject offers in the documented order, regardless of score."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

@@ -1,7 +1,5 @@
 """Locality tiers, including sites without a region or zone."""
 
-from __future__ import annotations
-
 import pytest
 
 from grid.contract.overlay import Tier

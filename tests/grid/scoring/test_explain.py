@@ -1,7 +1,5 @@
 """The explain output lists every offer, and its score components add up."""
 
-from __future__ import annotations
-
 import pytest
 
 from grid.contract.overlay import Admission

@@ -1,7 +1,5 @@
 """Health phases change only after consecutive probe results."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

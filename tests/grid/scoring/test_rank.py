@@ -1,7 +1,5 @@
 """Ranking is total, independent of input order and stable under metric noise."""
 
-from __future__ import annotations
-
 import dataclasses
 from random import Random
 

@@ -1,7 +1,5 @@
 """Signal normalisation, missing values and default weights."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Gossip encryption, key rotation and drop reasons."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

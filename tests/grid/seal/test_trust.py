@@ -1,7 +1,5 @@
 """Certificate pinning and rejection of private keys."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Send scripted messages to one SWIM node and inspect its outputs."""
 
-from __future__ import annotations
-
 import random
 
 from grid.swim.codec import decode, encode

@@ -1,7 +1,5 @@
 """Round trips, malformed input and forward compatibility of the wire format."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

@@ -1,7 +1,5 @@
 """Piggyback order, retransmit limits and fairness between lanes."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Scheduling, content and merging of push/pull exchanges."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

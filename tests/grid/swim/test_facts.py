@@ -1,7 +1,5 @@
 """Fact revisions and ages, and fetching of large payloads."""
 
-from __future__ import annotations
-
 import pytest
 
 from grid.swim.codec import MAX_COUNT, EncodeError

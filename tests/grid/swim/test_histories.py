@@ -1,7 +1,5 @@
 """Membership and facts converge after random failure histories."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Precedence of membership updates and tombstone eviction."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """One SWIM node's responses to scripted messages."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

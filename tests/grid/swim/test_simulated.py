@@ -1,7 +1,5 @@
 """Joins, failures and partitions on a simulated lossy network."""
 
-from __future__ import annotations
-
 import hashlib
 import math
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The SWIM scaling formulas at small group sizes."""
 
-from __future__ import annotations
-
 import pytest
 
 from grid.swim.tuning import (

@@ -1,7 +1,5 @@
 """grid-overlay-sync as a process: start-up, updates, signals and permissions."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Only a valid overlay replaces the last known good one."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Writes, drift repair and reconnects with a fake API and a real file."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

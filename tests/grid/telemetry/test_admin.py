@@ -1,7 +1,5 @@
 """Admin endpoints, cross-site protection and allowed bind addresses."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import httpx

@@ -1,7 +1,5 @@
 """Logging does not block when the reader stalls."""
 
-from __future__ import annotations
-
 import os
 from io import FileIO
 

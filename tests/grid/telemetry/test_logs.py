@@ -1,7 +1,5 @@
 """Log lines are bounded JSON with allow-listed fields only."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

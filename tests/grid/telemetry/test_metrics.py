@@ -1,7 +1,5 @@
 """Metric values and label cardinality limits."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

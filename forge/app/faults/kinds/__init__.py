@@ -1,7 +1,5 @@
 """The registry of faults. CONTRIBUTING.md shows how to add one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

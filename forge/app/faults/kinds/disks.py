@@ -1,7 +1,5 @@
 """The faults that act on a service's named volumes: `power-loss` and `disk-full`."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The faults that halt the processes of a target: `stop`, `kill` and `pause`."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from dataclasses import replace
 from functools import partial

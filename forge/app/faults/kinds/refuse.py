@@ -1,7 +1,5 @@
 """The `refuse` fault, which resets a target's open TCP connections and refuses new ones."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """The faults that act on traffic: `partition`, `delay` and `loss`."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@ An invalid token is rejected even on paths that allow anonymous access. If a req
 its token is ignored.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from typing import Any

@@ -4,12 +4,9 @@ Keys are created once and kept in the daemon's directory. They use P-256 because
 add 0.1 s to start-up.
 """
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import ssl
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -18,20 +15,20 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from forge.frozen import Frozen
+
 # Ten years, like kubeadm's CA, so that certificates outlast the lab.
 _LIFETIME = timedelta(days=3650)
 
 
-@dataclass(frozen=True, slots=True)
-class KeyPair:
+class KeyPair(Frozen):
     """Paths of a PEM certificate and its key."""
 
     certificate: Path
     key: Path
 
 
-@dataclass(frozen=True, slots=True)
-class Certificates:
+class Certificates(Frozen):
     """The cluster's PKI. `ca` is the path of the CA certificate."""
 
     ca: Path

@@ -3,15 +3,13 @@
 Bindings are indexed by subject. The index is rebuilt after any RBAC object changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from forge.embedded.api import status
 from forge.embedded.api.cluster import User
 from forge.embedded.api.machinery.values import Event, Json, ObjectKey, dig
 from forge.embedded.api.storage.store import ObjectStore
+from forge.frozen import Frozen
 
 _GROUP = "rbac.authorization.k8s.io"
 ROLES = f"roles.{_GROUP}"
@@ -25,8 +23,7 @@ _FULL_AUTHORITY: tuple[Json, ...] = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class AccessRequest:
+class AccessRequest(Frozen):
     """The action to authorize: a non-resource `path`, or a `resource` such as `pods/log`."""
 
     verb: str
@@ -37,16 +34,14 @@ class AccessRequest:
     path: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class AccessDecision:
+class AccessDecision(Frozen):
     """An authorization result. `reason` names the binding that allowed the request."""
 
     allowed: bool
     reason: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class _Grant:
+class _Grant(Frozen):
     """One subject of one binding. `namespace` is empty for a ClusterRoleBinding."""
 
     binding: str

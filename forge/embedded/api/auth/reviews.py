@@ -1,8 +1,5 @@
 """Access reviews, token reviews and token requests. None of them is stored."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
@@ -13,13 +10,13 @@ from forge.embedded.api.auth.tokens import ISSUER, TokenClaims, TokenSigner
 from forge.embedded.api.cluster import Cluster, User
 from forge.embedded.api.machinery.values import Json, ObjectKey, dig
 from forge.embedded.api.schema.model import Cause
+from forge.frozen import Frozen
 
 _DEFAULT_LIFETIME_S = 3600
 _MIN_LIFETIME_S = 600
 
 
-@dataclass(frozen=True, slots=True)
-class AuthServices:
+class AuthServices(Frozen):
     """The cluster's RBAC authorizer, and the authenticator and signer of service account tokens."""
 
     authorizer: Authorizer

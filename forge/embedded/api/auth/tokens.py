@@ -3,11 +3,8 @@
 Expiry and the existence of the account are checked in `authn`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
-from dataclasses import dataclass
 from typing import Any
 
 import jwt
@@ -17,13 +14,13 @@ from jwt.algorithms import ECAlgorithm
 from jwt.utils import base64url_encode
 
 from forge.embedded.api.machinery.values import Json
+from forge.frozen import Frozen
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 ALGORITHM = "ES256"
 
 
-@dataclass(frozen=True, slots=True)
-class TokenClaims:
+class TokenClaims(Frozen):
     """JWT claims. `expires_at` is in Unix seconds; `bound` is the bound object's kind, name and UID."""
 
     namespace: str

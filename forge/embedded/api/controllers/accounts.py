@@ -1,7 +1,5 @@
 """Controllers for service account token Secrets and aggregated ClusterRoles."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ Every start recreates missing objects and leaves modified ones alone, except tha
 EndpointSlice is pointed at the server's current address.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from dataclasses import dataclass
 

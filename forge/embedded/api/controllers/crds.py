@@ -3,8 +3,6 @@
 The first CRD to claim a name keeps it. Deleting a CRD deletes its custom resources first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Expire Events after an hour, like kube-apiserver's default TTL."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import timedelta
 

@@ -7,8 +7,6 @@ Orphan: remove the references from the dependents, then delete the owner.
 References match by UID, so a recreated owner does not inherit the old one's dependents.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Controllers that initialize new namespaces and empty terminating ones."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from forge.embedded.api import status

@@ -4,8 +4,6 @@ A controller's synchronous `step` reconciles its whole state. A failed step is l
 delay, and never stops the server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

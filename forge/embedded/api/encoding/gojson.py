@@ -1,7 +1,5 @@
 """Parse JSON and report syntax errors with the messages of Go's decoder."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -4,8 +4,6 @@ Unknown fields are dropped and reported, empty `omitempty` fields are omitted, a
 their zero value. Type errors use the messages of Go's decoder. Struct definitions come from `openapi.data`.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re
@@ -51,7 +49,7 @@ class _DecodeState:
         )
 
 
-Decoder = Callable[[Any, _DecodeState, str], Any]
+type Decoder = Callable[[Any, _DecodeState, str], Any]
 
 
 def read(name: str, document: Json) -> tuple[Json, list[str]]:

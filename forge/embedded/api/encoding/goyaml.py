@@ -1,7 +1,5 @@
 """Parse and write YAML request and response bodies, with kube-apiserver's errors and output style."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

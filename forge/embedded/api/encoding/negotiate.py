@@ -4,12 +4,10 @@ Responses are JSON or YAML; protobuf is only read. A client that prefers protobu
 kubectl does, gets JSON.
 """
 
-from __future__ import annotations
-
-from dataclasses import dataclass
 from functools import lru_cache
 
 from forge.embedded.api import status
+from forge.frozen import Frozen
 
 JSON = "application/json"
 YAML = "application/yaml"
@@ -19,8 +17,7 @@ OFFERED = (JSON, YAML, PROTOBUF)
 TRANSFORMS = ("Table", "PartialObjectMetadata", "PartialObjectMetadataList")
 
 
-@dataclass(frozen=True, slots=True)
-class ResponseFormat:
+class ResponseFormat(Frozen):
     """The response format chosen from a request's Accept header.
 
     `media` is JSON or YAML. If the client asked for a Table or for metadata only instead of the object,
@@ -32,8 +29,7 @@ class ResponseFormat:
     version: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class MediaRange:
+class MediaRange(Frozen):
     """One media range of an Accept header."""
 
     media: str

@@ -4,8 +4,6 @@ Unknown and duplicate fields follow `fieldValidation`: Strict rejects them, Warn
 drops them.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -17,6 +15,7 @@ from forge.embedded.api.openapi import data
 from forge.embedded.api.operations import documents
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.schema.model import Cause
+from forge.frozen import Frozen
 
 MAX_BYTES = 3 * 1024 * 1024
 _TYPE_FIELDS = ("apiVersion", "kind")
@@ -34,8 +33,7 @@ class DecodedBody:
     strict_errors: list[str] = field(default_factory=list)
 
 
-@dataclass(frozen=True, slots=True)
-class ExpectedKind:
+class ExpectedKind(Frozen):
     """The group, version and kind that a request body must have."""
 
     group: str

@@ -1,8 +1,5 @@
 """The context passed to resource handlers, and the request checks that they share."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
 from typing import Protocol
 
 from forge.embedded.api import status
@@ -14,6 +11,7 @@ from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse, Stream
 from forge.embedded.api.machinery.values import Json, ObjectKey, Record
 from forge.embedded.api.operations import documents, strategy
 from forge.embedded.api.resources import Resource
+from forge.frozen import Frozen
 
 
 class PodLogHandler(Protocol):
@@ -26,8 +24,7 @@ class PodLogHandler(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
-class RequestContext:
+class RequestContext(Frozen):
     """An authorized request with its cluster and resolved resource."""
 
     cluster: Cluster

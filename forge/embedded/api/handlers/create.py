@@ -1,7 +1,5 @@
 """POST handlers for objects, reviews and service account tokens."""
 
-from __future__ import annotations
-
 from forge.embedded.api.auth import reviews
 from forge.embedded.api.encoding import negotiate
 from forge.embedded.api.handlers import bodies, responses

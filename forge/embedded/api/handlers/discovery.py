@@ -1,7 +1,5 @@
 """API discovery: legacy lists, the aggregated document and the root path list."""
 
-from __future__ import annotations
-
 from forge.embedded.api.handlers.health import CHECKS
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.registry import ResourceRegistry

@@ -4,8 +4,6 @@ Checks run in kube-apiserver's order: 401 for a bad token, 403 for missing permi
 resource, and only then the verb, options and body.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """The /healthz, /livez and /readyz endpoints. Verbose output has one line per check."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 _PARTS = ("ping", "log", "etcd", "poststarthook/crd-informer-synced", "poststarthook/rbac/bootstrap-roles")

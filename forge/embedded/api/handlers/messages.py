@@ -1,7 +1,5 @@
 """Request and response types that do not depend on aiohttp."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Handlers for non-resource paths: version, health, discovery, OpenAPI, metrics and OIDC keys."""
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Callable
 from functools import cache
@@ -17,7 +15,7 @@ from forge.embedded.api.machinery.values import Json, encode
 
 # The emulated Kubernetes version. The `+forge` suffix marks it as an emulation.
 GIT_VERSION = "v1.32.13+forge"
-Handler = Callable[[Cluster, AuthServices, ApiRequest, list[str]], ApiResponse | None]
+type Handler = Callable[[Cluster, AuthServices, ApiRequest, list[str]], ApiResponse | None]
 
 
 @cache

@@ -4,8 +4,6 @@ Documents are built on first use and cached until the registry changes. Like kub
 served as text/plain.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from forge.embedded.api import status

@@ -1,7 +1,5 @@
 """PATCH handlers: JSON Patch, merge patch, strategic merge patch and server-side apply."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.api import status

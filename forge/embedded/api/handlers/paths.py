@@ -1,10 +1,9 @@
 """Parse a request's method and path. Parsing never fails and does not check that the resource exists."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
 from functools import lru_cache
 from urllib.parse import unquote
+
+from forge.frozen import Frozen
 
 _VERBS = {
     "GET": "get",
@@ -16,8 +15,7 @@ _VERBS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class RequestInfo:
+class RequestInfo(Frozen):
     """A parsed request path, like kube-apiserver's RequestInfo.
 
     verb: the RBAC verb.

@@ -1,7 +1,5 @@
 """Render objects and lists in the negotiated format: complete, as a Table, or metadata only."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any
 

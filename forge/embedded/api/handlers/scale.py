@@ -1,7 +1,5 @@
 """Handlers for the scale subresource. Writes go to the parent object."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.api import status

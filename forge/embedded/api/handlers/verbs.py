@@ -1,7 +1,5 @@
 """Route authorized resource requests by verb, and handle get, list, update and delete."""
 
-from __future__ import annotations
-
 from forge.embedded.api import status
 from forge.embedded.api.encoding import gostruct, negotiate
 from forge.embedded.api.handlers import bodies, create, messages, patch, responses, scale, watch

@@ -5,8 +5,6 @@ events. With `sendInitialEvents`, a bookmark ends the initial events. The initia
 watcher is registered for new events in one synchronous step, so no event is lost or repeated.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Hashable
 

@@ -4,8 +4,6 @@ It is checked on all input. kube-apiserver allows 10,000 levels. Our document co
 is lower, and Python's recursion limit is raised until any accepted document can also be patched and rendered.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

@@ -1,7 +1,5 @@
 """JSON paths in CRDs: printer columns, selectable fields and the scale subresource."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -3,12 +3,10 @@
 Each validator returns a list of errors, which is empty for a valid value.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
-NameValidator = Callable[[str], list[str]]
+type NameValidator = Callable[[str], list[str]]
 
 _LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _SUBDOMAIN = rf"{_LABEL}(\.{_LABEL})*"

@@ -4,8 +4,6 @@ The canonical form is an integer with the largest lossless suffix of the origina
 exponent). Values are rounded up to the nearest nano unit.
 """
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 from math import ceil

@@ -4,16 +4,14 @@ The label parser (`app in (a,b),!old,tier>1`) follows kube-apiserver's grammar s
 selectors support only equality and inequality; the caller validates field names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from forge.embedded.api.machinery import names
+from forge.frozen import Frozen
 
-Operator = Literal["in", "notin", "exists", "!", "gt", "lt"]
+type Operator = Literal["in", "notin", "exists", "!", "gt", "lt"]
 SPECIAL: Final = "=!(),><"
 SYMBOLS: Final = {")", ",", "!", "==", "=", ">", "<", "!=", "("}
 BINARY: Final[dict[str, Operator]] = {
@@ -30,8 +28,7 @@ class BadSelector(ValueError):
     """An invalid selector, with kube-apiserver's message."""
 
 
-@dataclass(frozen=True, slots=True)
-class Requirement:
+class Requirement(Frozen):
     """A condition on one label. `values` is sorted, and empty for `exists` and `!`."""
 
     key: str
@@ -54,8 +51,7 @@ class Requirement:
                 return _compare(value, self.values[0], self.operator)
 
 
-@dataclass(frozen=True, slots=True)
-class LabelSelector:
+class LabelSelector(Frozen):
     """Label requirements that must all hold. An empty selector matches everything."""
 
     requirements: tuple[Requirement, ...] = ()
@@ -65,8 +61,7 @@ class LabelSelector:
         return all(r.holds(found) for r in self.requirements)
 
 
-@dataclass(frozen=True, slots=True)
-class FieldTerm:
+class FieldTerm(Frozen):
     """A field selector term: `field=value` if `equal`, otherwise `field!=value`."""
 
     field: str

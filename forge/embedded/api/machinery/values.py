@@ -4,8 +4,6 @@ A record holds an object as JSON bytes. Its decoded form is cached and shared, s
 it.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 import msgspec

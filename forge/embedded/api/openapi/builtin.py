@@ -3,8 +3,6 @@
 Types are recursive, so properties are resolved lazily and cached.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import cache

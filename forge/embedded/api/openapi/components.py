@@ -1,7 +1,5 @@
 """OpenAPI v3 component schemas for built-in types and custom resources."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 

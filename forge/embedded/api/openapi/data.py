@@ -5,8 +5,6 @@ use short keys to save space: n name, t type, i inlined, o omitempty, r required
 default, e enum, l listType, k listMapKeys, m mapType, s patchStrategy, mk patchMergeKey.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 from functools import cache

@@ -4,8 +4,6 @@
 has x-kubernetes-group-version-kind and its PATCH has a fieldValidation parameter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

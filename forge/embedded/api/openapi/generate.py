@@ -9,8 +9,6 @@ golang-k8s-apiextensions-apiserver-dev (0.36.4). Sources and output are Apache-2
 Writes types.json.gz and docs.json.gz next to this file. The output is reproducible.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

@@ -4,8 +4,6 @@ Field numbers come from gnostic's `openapi_v2.proto` (Apache-2.0). A document ca
 protobuf merges concatenated messages.
 """
 
-from __future__ import annotations
-
 import json
 import struct
 from collections.abc import Callable, Iterator, Mapping

@@ -4,13 +4,13 @@ It reads struct, alias and constant declarations with their comments and tags, w
 `+markers`, JSON names, protobuf numbers and merge keys.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
+
+from forge.frozen import Frozen
 
 STRUCT: Final = re.compile(r"^type (\w+) struct ?\{(\})?$")
 ALIAS: Final = re.compile(r"^type (\w+) ([\w.\[\]*]+)$")
@@ -20,8 +20,7 @@ CONSTANT: Final = re.compile(r'^\s*(?:const )?\w+\s+(?:v1\.)?(\w+)\s+= "([^"]*)"
 IMPORT: Final = re.compile(r'^\s*(?:import )?(?:(\w+) )?"(k8s\.io/[^"]+)"')
 
 
-@dataclass(frozen=True, slots=True)
-class GoField:
+class GoField(Frozen):
     """A Go struct field. `name` is empty for an embedded struct."""
 
     name: str
@@ -30,8 +29,7 @@ class GoField:
     comment: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class GoType:
+class GoType(Frozen):
     """A Go type declaration.
 
     `alias` is the underlying type, as in `type Protocol string`, and is empty for a struct. `imports` maps

@@ -1,14 +1,12 @@
 """OpenAPI v3 path items: the operations and parameters of each resource."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
 from forge.embedded.api.openapi.components import custom_name, reference
 from forge.embedded.api.openapi.data import META, docs, full_name
 from forge.embedded.api.schema.model import JSON
+from forge.frozen import Frozen
 
 LIST_PARAMETERS: Final = (
     "allowWatchBookmarks", "continue", "fieldSelector", "labelSelector", "limit", "resourceVersion",
@@ -48,8 +46,7 @@ OPTIONS: Final = {
 STATUS_TEXT: Final = {200: "OK", 201: "Created", 202: "Accepted"}
 
 
-@dataclass(frozen=True, slots=True)
-class SubresourceSpec:
+class SubresourceSpec(Frozen):
     """The name, kind and verbs of a subresource."""
 
     name: str
@@ -59,8 +56,7 @@ class SubresourceSpec:
     verbs: tuple[str, ...] = ("get", "patch", "update")
 
 
-@dataclass(frozen=True, slots=True)
-class ResourceSpec:
+class ResourceSpec(Frozen):
     """The facts about an API resource that its OpenAPI document needs.
 
     `openapi` (the CRD's schema) and `selectable` (its selectable fields) are set only for custom resources.

@@ -5,8 +5,6 @@ definitions, so no generated code is needed. Inlined structs are flattened, and 
 fields are dropped, to match the JSON form.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable, Mapping
@@ -23,7 +21,7 @@ MEDIA: Final = "application/vnd.kubernetes.protobuf"
 BAD_MAGIC: Final = "provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]"
 MAX_DEPTH: Final = 100
 ZERO: Final[tuple[Any, ...]] = ("", 0, 0.0, False, None)
-Values = list[int | bytes]
+type Values = list[int | bytes]
 
 
 class ProtobufRejected(ValueError):

@@ -4,8 +4,6 @@ kubectl falls back to v2 for `kind: List` files and changed custom resources. It
 so the document has no paths.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 Varint and fixed-width values are returned as int, and length-delimited values as bytes.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Build a Resource, with its schema and printer columns, for each served version of a CRD."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any

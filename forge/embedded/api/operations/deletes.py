@@ -5,9 +5,6 @@ finalizer, or by a later delete with no grace period. The propagation policy bec
 garbage collector.
 """
 
-from __future__ import annotations
-
-from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
@@ -18,6 +15,7 @@ from forge.embedded.api.operations import options, reads, strategy, views
 from forge.embedded.api.operations.options import ListOptions, Query
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.schema.model import Cause
+from forge.frozen import Frozen
 
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
@@ -25,8 +23,7 @@ _POLICIES = ("Foreground", "Background", "Orphan")
 _PROTECTED_NAMESPACES = ("default", "kube-system", "kube-public")
 
 
-@dataclass(frozen=True, slots=True)
-class DeleteOptions:
+class DeleteOptions(Frozen):
     """Parsed DeleteOptions. A `grace_s` of None uses the object's own grace period."""
 
     grace_s: int | None = None
@@ -36,8 +33,7 @@ class DeleteOptions:
     dry_run: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class DeleteResult:
+class DeleteResult(Frozen):
     """The object's last state, and whether it was removed (`gone`) or only marked for deletion."""
 
     record: Record

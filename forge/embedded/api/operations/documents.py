@@ -4,8 +4,6 @@ They wrap the schema, patch, server-side apply, selector and OpenAPI packages, a
 selector errors to ApiError.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from functools import lru_cache
@@ -30,7 +28,7 @@ from forge.embedded.api.schema.model import Cause, Schema
 from forge.embedded.api.ssa import apply as ssa
 from forge.embedded.api.ssa import reset
 
-Matches = Callable[[Json], bool]
+type Matches = Callable[[Json], bool]
 DEFINITIONS = "v1.32"
 
 

@@ -1,7 +1,5 @@
 """Convert Events between core/v1 and events.k8s.io/v1, which name their fields differently."""
 
-from __future__ import annotations
-
 from forge.embedded.api.machinery.values import Json
 
 # (core name, events.k8s.io name)

@@ -1,7 +1,5 @@
 """ObjectMeta: server-managed fields and validation."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.api import status

@@ -3,16 +3,14 @@
 As in kube-apiserver, a value that cannot be parsed is a 400 and an invalid value or combination is a 422.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from forge.embedded.api import status
 from forge.embedded.api.schema.model import Cause
+from forge.frozen import Frozen
 
-Query = Mapping[str, str]
+type Query = Mapping[str, str]
 
 _DURATION = re.compile(
     r"[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:ns|us|µs|ms|s|m|h)(?:(?:\d+(?:\.\d*)?|\.\d+)(?:ns|us|µs|ms|s|m|h))*|0"
@@ -20,8 +18,7 @@ _DURATION = re.compile(
 _MAX_MANAGER = 128
 
 
-@dataclass(frozen=True, slots=True)
-class WriteOptions:
+class WriteOptions(Frozen):
     """Options for create, update and patch. `validation` is Strict, Warn or Ignore."""
 
     dry_run: bool = False
@@ -31,8 +28,7 @@ class WriteOptions:
     manager_given: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ListOptions:
+class ListOptions(Frozen):
     """Options for list and watch. `version` is -1 and `limit` is 0 when unset."""
 
     labels: str = ""

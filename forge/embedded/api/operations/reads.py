@@ -3,12 +3,9 @@
 The continue token carries the first page's resource version, so all pages come from one snapshot.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
@@ -16,12 +13,12 @@ from forge.embedded.api.machinery.values import Json, ObjectKey, Record
 from forge.embedded.api.operations import documents, views
 from forge.embedded.api.operations.options import ListOptions
 from forge.embedded.api.resources import Resource
+from forge.frozen import Frozen
 
-Matches = Callable[[Json], bool]
+type Matches = Callable[[Json], bool]
 
 
-@dataclass(frozen=True, slots=True)
-class ListPage:
+class ListPage(Frozen):
     """One page of a list at a resource version. `remaining` is None if the count is unknown."""
 
     records: list[Record]

@@ -1,7 +1,5 @@
 """Convert between an object and its autoscaling/v1 Scale."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.api import status

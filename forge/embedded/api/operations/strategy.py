@@ -4,10 +4,7 @@ A kind without a strategy gets only the checks that apply to all kinds, such as 
 may modify the new document but never the old one, and validators modify nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import lru_cache
 
 from forge.embedded.api.cluster import Cluster
@@ -15,6 +12,7 @@ from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.schema.model import Cause, Schema
 from forge.embedded.api.schema.validate import validate as validate_schema
+from forge.frozen import Frozen
 
 
 def _no_defaults(document: Json) -> None:
@@ -41,8 +39,7 @@ def _no_warnings(_document: Json) -> list[str]:
     return []
 
 
-@dataclass(frozen=True, slots=True)
-class Strategy:
+class Strategy(Frozen):
     """The hooks and flags that decide how objects of one kind are written.
 
     Attributes:

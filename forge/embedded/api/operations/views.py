@@ -4,8 +4,6 @@ CRD versions use conversion strategy None: every read sets apiVersion, then prun
 version's schema. Events are converted between their two groups.
 """
 
-from __future__ import annotations
-
 from forge.embedded.api.machinery.values import Json, Record, encode
 from forge.embedded.api.operations import documents, events
 from forge.embedded.api.resources import Resource

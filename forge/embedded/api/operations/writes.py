@@ -4,8 +4,6 @@ The order is kube-apiserver's: update managedFields, run the strategy, validate,
 object. A no-op write keeps its resourceVersion and emits no event.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from forge.embedded.api import status

@@ -1,7 +1,5 @@
 """Patch errors, carrying the fields of their Status response."""
 
-from __future__ import annotations
-
 from forge.embedded.api.schema.causes import go_str
 from forge.embedded.api.schema.model import JSON, Cause
 

@@ -4,8 +4,6 @@
 so does a missing member in `test`. Every operation that cannot be applied gives the same error.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 from typing import Any, Final

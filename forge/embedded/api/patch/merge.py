@@ -4,8 +4,6 @@ Like kube-apiserver and unlike the RFC, it also strips nulls from objects in a l
 an object.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.api.patch.errors import decode_error, json_kind, too_deep

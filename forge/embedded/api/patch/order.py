@@ -4,8 +4,6 @@ Patched items keep the patch's order and the others keep the live order. An unpa
 first patched item that followed it in the live list.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.api.patch.errors import malformed_patch

@@ -8,8 +8,6 @@ $deleteFromPrimitiveList/LIST: remove values from a list of scalars
 See `order` for the order of merged lists.
 """
 
-from __future__ import annotations
-
 import copy
 from typing import Any, Final
 

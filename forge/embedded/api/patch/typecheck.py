@@ -1,7 +1,5 @@
 """Check that the result of a strategic merge still matches its Go type."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from forge.embedded.api.patch.errors import type_error

@@ -3,8 +3,6 @@
 Messages are worded as in kube-apiserver, with values formatted as Go prints them.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from typing import Any

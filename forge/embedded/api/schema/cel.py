@@ -4,11 +4,8 @@ The engine is cel-expr-python, Google's C++ implementation. It shares its gramma
 messages with cel-go, and is imported when the first rule is compiled.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import cache, lru_cache
 from importlib import import_module
 from typing import Any, Final
@@ -16,6 +13,7 @@ from typing import Any, Final
 from forge.embedded.api.schema.cel_library import functions
 from forge.embedded.api.schema.cel_tree import CelNode, read
 from forge.embedded.api.schema.model import Schema
+from forge.frozen import Frozen
 
 KINDS: Final = {"BOOL": "bool", "STRING": "string", "DYN": "dyn"}
 STATUS: Final = re.compile(r"^[A-Z_]+: (.*?)(?: \[[A-Z_]+\])?$", re.DOTALL)
@@ -27,8 +25,7 @@ class CelError(Exception):
     """A CEL compilation or evaluation error, with cel-go's message."""
 
 
-@dataclass(frozen=True, slots=True)
-class CelProgram:
+class CelProgram(Frozen):
     """A compiled expression with its result type name and syntax tree."""
 
     program: Any

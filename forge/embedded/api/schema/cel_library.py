@@ -4,8 +4,6 @@ Opaque types are represented as single-key maps, which keeps overloads unambiguo
 lastIndexOf are missing because the strings extension owns those names.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable
 from fractions import Fraction
@@ -20,7 +18,7 @@ ADDRESS: Final = "ip"
 NETWORK: Final = "cidr"
 QUANTITY: Final = "quantity"
 URL: Final = "url"
-Impl = Callable[..., Any]
+type Impl = Callable[..., Any]
 
 
 def functions(cel: Any) -> list[Any]:

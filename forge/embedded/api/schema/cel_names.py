@@ -4,8 +4,6 @@ Names that are not CEL identifiers are escaped (`a-b` to `a__dash__b`, `in` to `
 Rules see only declared fields, and only name and generateName in metadata.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

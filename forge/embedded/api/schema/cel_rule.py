@@ -4,10 +4,7 @@ The engine sees only maps, so this module rejects undeclared fields and mismatch
 rewrites the source to convert time strings and to wrap an optional oldSelf.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
@@ -15,9 +12,10 @@ from forge.embedded.api.schema.cel import CelError, CelProgram, compile_expressi
 from forge.embedded.api.schema.cel_names import find_field
 from forge.embedded.api.schema.cel_tree import CelNode
 from forge.embedded.api.schema.model import Schema
+from forge.frozen import Frozen
 
-Scope = Mapping[str, Schema | None]
-Edit = tuple[int, int, str]
+type Scope = Mapping[str, Schema | None]
+type Edit = tuple[int, int, str]
 TIMES: Final = {
     "date-time": "timestamp({})",
     "date": "timestamp({} + 'T00:00:00Z')",
@@ -28,8 +26,7 @@ ORDERED: Final = ("_<_", "_<=_", "_>_", "_>=_")
 COMPARED: Final = (*ORDERED, "_==_", "_!=_")
 
 
-@dataclass(frozen=True, slots=True)
-class CompiledRule:
+class CompiledRule(Frozen):
     """A compiled CEL validation rule of a CRD.
 
     Attributes:

@@ -3,13 +3,11 @@
 Only the parts needed for type checking are kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Final
 
 from forge.embedded.api.openapi.wire import fields
+from forge.frozen import Frozen
 
 ANY_VALUE: Final = 2
 EXPR: Final = 4
@@ -18,8 +16,7 @@ POSITIONS: Final = 4
 LITERALS: Final = {2: "bool", 3: "int", 4: "uint", 5: "double", 6: "string", 7: "bytes"}
 
 
-@dataclass(frozen=True, slots=True)
-class CelNode:
+class CelNode(Frozen):
     """A CEL syntax tree node.
 
     kind: ident, select, call, list, struct, comprehension or literal.

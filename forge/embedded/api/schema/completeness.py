@@ -4,8 +4,6 @@ A schema is structural if every level has a type, and allOf, anyOf, oneOf and no
 declared outside them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
@@ -15,7 +13,7 @@ from forge.embedded.api.schema.prune import prune_value
 from forge.embedded.api.schema.rules import validate_rules
 from forge.embedded.api.schema.validate import validate_default
 
-Level = Mapping[str, Any]
+type Level = Mapping[str, Any]
 JUNCTORS: Final = ("allOf", "anyOf", "oneOf")
 OUTSIDE_ONLY: Final = (
     "description", "type", "title", "default", "nullable", "additionalProperties",

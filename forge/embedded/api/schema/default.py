@@ -4,8 +4,6 @@ A default fills a missing field or replaces a disallowed null, and is itself def
 create their parent. Nulls are dropped when decoding, but not from the result of a server-side apply.
 """
 
-from __future__ import annotations
-
 import copy
 from typing import Any, Final
 

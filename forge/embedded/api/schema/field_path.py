@@ -1,15 +1,13 @@
 """Field paths for validation messages, such as `spec.ports[0].name`."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
 from typing import Final
+
+from forge.frozen import Frozen
 
 NIL: Final = "<nil>"
 
 
-@dataclass(frozen=True, slots=True)
-class FieldPath:
+class FieldPath(Frozen):
     """The location of a value for validation errors, such as `spec.ports[0].name`.
 
     When a CRD's default value is validated, `base` is the path of that default in the CRD.

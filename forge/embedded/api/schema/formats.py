@@ -1,7 +1,5 @@
 """Validators for OpenAPI string formats. Unknown formats accept every value."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import datetime as dt

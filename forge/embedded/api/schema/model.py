@@ -3,11 +3,11 @@
 `structural` builds it from a CRD, and `openapi.builtin` from the packaged definitions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
+
+from forge.frozen import Frozen
 
 JSON = dict[str, Any]
 
@@ -22,8 +22,7 @@ class _Absent:
 ABSENT: Final = _Absent()
 
 
-@dataclass(frozen=True, slots=True)
-class ValidationRule:
+class ValidationRule(Frozen):
     """An x-kubernetes-validations entry.
 
     `field_path` is relative to the validated value. With `optional_old`, oldSelf is optional and the rule
@@ -86,8 +85,7 @@ class Schema:
         return self.additional if found is None else found
 
 
-@dataclass(frozen=True, slots=True)
-class Cause:
+class Cause(Frozen):
     """A validation error in a Status: a field path, a FieldValue* reason and a message."""
 
     field: str

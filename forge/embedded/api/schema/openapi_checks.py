@@ -3,8 +3,6 @@
 When anyOf or oneOf fails, the errors of the closest branch are reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -16,7 +14,7 @@ from forge.embedded.api.schema.scalar_checks import enum_causes, number_causes, 
 from forge.embedded.api.ssa.shapes import json_equal
 
 JUNCTORS: Final = frozenset(("allOf", "anyOf", "oneOf", "not"))
-Level = Mapping[str, Any]
+type Level = Mapping[str, Any]
 
 
 @dataclass(slots=True)

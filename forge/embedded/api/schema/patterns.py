@@ -3,8 +3,6 @@
 Syntax that differs is translated. `syntax_error` also rejects look-around and backreferences, as RE2 does.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

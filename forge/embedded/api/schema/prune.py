@@ -3,8 +3,6 @@
 Disallowed nulls are dropped in `default`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.api.schema.model import JSON, Schema

@@ -4,12 +4,9 @@ A rule that references `oldSelf` runs only if there is an old value, unless it s
 rules are skipped for values that an update leaves unchanged (ratcheting).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from typing import Any, Final
 
 from forge.embedded import cel_support
@@ -20,12 +17,12 @@ from forge.embedded.api.schema.cel_rule import CompiledRule, compile_rule
 from forge.embedded.api.schema.field_path import FieldPath
 from forge.embedded.api.schema.model import ABSENT, JSON, Cause, Schema, ValidationRule
 from forge.embedded.api.ssa.shapes import json_equal
+from forge.frozen import Frozen
 
 FIELD_PATH: Final = re.compile(r"\.([A-Za-z_][\w-]*)|\['([^']*)'\]|\[(\d+)\]")
 
 
-@dataclass(frozen=True, slots=True)
-class RuleInput:
+class RuleInput(Frozen):
     """The values of `self` and `oldSelf`, and whether an old value exists."""
 
     this: Any

@@ -1,7 +1,5 @@
 """OpenAPI v3 validation of types, enums, strings and numbers."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterator, Mapping
@@ -14,7 +12,7 @@ from forge.embedded.api.schema.model import Cause
 from forge.embedded.api.schema.patterns import compiled
 from forge.embedded.api.ssa.shapes import json_equal
 
-Level = Mapping[str, Any]
+type Level = Mapping[str, Any]
 
 
 def type_of(value: Any) -> str:

@@ -4,8 +4,6 @@ Like kube-apiserver, it validates in two passes: `wellformed` checks each level,
 `completeness` checks the whole.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

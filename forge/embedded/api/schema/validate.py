@@ -5,8 +5,6 @@ earlier error blocks them. Values that an update leaves unchanged skip the OpenA
 that do not use oldSelf (ratcheting).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

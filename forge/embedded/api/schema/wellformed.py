@@ -1,7 +1,5 @@
 """The first pass of CRD schema validation: forbidden keywords, list and map types, and patterns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
@@ -21,7 +19,7 @@ UNSUPPORTED: Final = (
     ("patternProperties", "patternProperties is not supported"),
     ("additionalItems", "additionalItems is not supported"),
 )
-Level = Mapping[str, Any]
+type Level = Mapping[str, Any]
 
 
 def check(root: Level, path: str) -> list[Cause]:

@@ -7,10 +7,8 @@ changes.
 The rules follow Kubernetes' structured-merge-diff and recorded kube-apiserver responses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any, Final
 
 from forge.embedded.api.schema.model import JSON, Schema
@@ -22,6 +20,7 @@ from forge.embedded.api.ssa.merge import merge, remove
 from forge.embedded.api.ssa.outcome import ApplyConflicts, ApplyRejected, ApplyResult, FieldConflict
 from forge.embedded.api.ssa.shapes import json_equal
 from forge.embedded.api.ssa.typed import collapse_atomic, fields, type_errors, with_named_parents
+from forge.frozen import Frozen
 
 __all__ = ["ApplyConflicts", "ApplyRejected", "ApplyResult", "WriteContext", "apply", "track_update"]
 
@@ -30,8 +29,7 @@ BEFORE_FIRST: Final = "before-first-apply"
 CURRENT: Final = ManagerId("current-operation", UPDATE, "")
 
 
-@dataclass(frozen=True, slots=True)
-class WriteContext:
+class WriteContext(Frozen):
     """The facts about one API write that field ownership needs, such as its field manager and schema.
 
     `now` is an RFC 3339 time. `reset` holds the fields that the write ignores, such as `status` in a write to

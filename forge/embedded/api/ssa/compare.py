@@ -1,7 +1,5 @@
 """Compute the fields added, removed and modified between two versions of an object."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

@@ -10,14 +10,12 @@ i:0 is a list index, shown as [0]
 On the wire a set is a tree of objects, where the key "." marks the parent path as a member.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from typing import Any, Final
 
-Path = tuple[str, ...]
+type Path = tuple[str, ...]
 RANK: Final = {"f": 0, "k": 1, "v": 2, "i": 3}
 
 

@@ -4,8 +4,6 @@ When kubectl switches to server-side apply, it inherits the annotated fields. Th
 so that it can switch back.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

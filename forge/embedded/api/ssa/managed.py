@@ -1,7 +1,5 @@
 """Decode, encode and compact metadata.managedFields."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -9,6 +7,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from forge.embedded.api.ssa.fieldset import FieldSet, FieldsV1Error, of, parse
+from forge.frozen import Frozen
 
 APPLY: Final = "Apply"
 UPDATE: Final = "Update"
@@ -47,8 +46,7 @@ class ManagerId:
         return text + (f" using {self.version}" if self.operation == UPDATE else "")
 
 
-@dataclass(frozen=True, slots=True)
-class OwnedFields:
+class OwnedFields(Frozen):
     """The fields of an object that one field manager owns, as recorded in managedFields.
 
     `version` is the API version in which they were written. `at` is the RFC 3339 time of the manager's last
@@ -60,7 +58,7 @@ class OwnedFields:
     at: str = ""
 
 
-Managers = dict[ManagerId, OwnedFields]
+type Managers = dict[ManagerId, OwnedFields]
 
 
 def manager_id(manager: str, operation: str, version: str, subresource: str) -> ManagerId:

@@ -3,8 +3,6 @@
 List items that only the live object has keep their order, and items in both follow the applied order.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.api.schema.model import ABSENT, Schema

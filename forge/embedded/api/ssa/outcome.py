@@ -1,12 +1,9 @@
 """Results of a server-side apply: the merged object, conflicts or a rejection."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
-
 from forge.embedded.api.schema.model import JSON, Cause
 from forge.embedded.api.ssa.fieldset import Path, format_path
 from forge.embedded.api.ssa.managed import ManagerId
+from forge.frozen import Frozen
 
 
 class ApplyRejected(Exception):
@@ -21,8 +18,7 @@ class ApplyRejected(Exception):
         self.code = code
 
 
-@dataclass(frozen=True, slots=True)
-class ApplyResult:
+class ApplyResult(Frozen):
     """The result of a successful server-side apply: the object to store, with its managedFields.
 
     It equals the live object if the apply changed nothing.
@@ -31,8 +27,7 @@ class ApplyResult:
     object: JSON
 
 
-@dataclass(frozen=True, slots=True)
-class FieldConflict:
+class FieldConflict(Frozen):
     """A field that a server-side apply would change, and the other field manager that owns it."""
 
     path: Path
@@ -43,8 +38,7 @@ class FieldConflict:
         return Cause(format_path(self.path), "FieldManagerConflict", f"conflict with {self.manager}")
 
 
-@dataclass(frozen=True, slots=True)
-class ApplyConflicts:
+class ApplyConflicts(Frozen):
     """All conflicts of an apply, sorted by manager and field."""
 
     conflicts: tuple[FieldConflict, ...]

@@ -3,8 +3,6 @@
 The field manager of that write does not come to own them, and they cause no apply conflicts.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge.embedded.api.ssa.fieldset import EMPTY, FieldSet, of

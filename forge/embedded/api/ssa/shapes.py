@@ -3,8 +3,6 @@
 Without a declared type, maps are granular and lists are atomic, as in kube-apiserver.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import Enum
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Type-check an applied configuration and extract its field set."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Writes are acknowledged after commit. With `synchronous=NORMAL` they survive a p
 may lose the latest ones. That costs a lab one re-apply, whereas FULL was 20 times slower.
 """
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 from collections.abc import Iterator

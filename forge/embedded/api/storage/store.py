@@ -5,8 +5,6 @@ limited by count and size; callers return 410 for anything older. All calls are 
 read-modify-write without an await is atomic.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable
 

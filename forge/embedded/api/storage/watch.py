@@ -4,8 +4,6 @@ Watchers are indexed by resource and namespace. Each event is encoded once per f
 the connection and are queued only under backpressure.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Hashable
@@ -18,9 +16,9 @@ QUEUE_LIMIT = 1_000
 # The queue is also limited by size, because it is held in memory.
 QUEUE_BYTES = 32 * 1024 * 1024
 
-Matches = Callable[[Json], bool]
+type Matches = Callable[[Json], bool]
 # Writes a frame immediately, or returns False under backpressure.
-Sink = Callable[[bytes], bool]
+type Sink = Callable[[bytes], bool]
 
 
 class EventEncoder(Protocol):

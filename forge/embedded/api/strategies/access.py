@@ -1,7 +1,5 @@
 """Defaulting and validation of roles and bindings. Escalation checks are in `auth.rbac`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.api import status

@@ -1,7 +1,5 @@
 """Pod admission: service account, API token volume, default tolerations and QoS class."""
 
-from __future__ import annotations
-
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Json, ObjectKey

@@ -1,7 +1,5 @@
 """Defaulting and validation of ConfigMaps, Secrets, Namespaces and ServiceAccounts."""
 
-from __future__ import annotations
-
 import base64
 
 from forge.embedded.api import status

@@ -1,7 +1,5 @@
 """Validation of a CRD's names, conversion, subresources, printer columns and selectable fields."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.api import status

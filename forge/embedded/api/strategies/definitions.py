@@ -1,7 +1,5 @@
 """Defaulting and validation of CustomResourceDefinitions. Their schemas are validated in `schema`."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

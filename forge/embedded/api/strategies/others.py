@@ -1,7 +1,5 @@
 """Defaulting and validation of Leases, Events, Nodes, NetworkPolicies, endpoints and StorageClasses."""
 
-from __future__ import annotations
-
 import ipaddress
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Defaulting, admission and validation of Pods and pod templates."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Service validation that needs no cluster state."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import Any

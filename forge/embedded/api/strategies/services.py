@@ -3,8 +3,6 @@
 A cluster IP or node port stays allocated as long as a stored Service lists it.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator
 

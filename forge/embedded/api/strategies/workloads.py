@@ -1,7 +1,5 @@
 """Defaulting and validation of Deployments and ReplicaSets."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Table cells computed from several fields, such as ports, addresses and node status."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The table columns of each built-in kind, matching kube-apiserver's."""
 
-from __future__ import annotations
-
 from forge.embedded.api.tables import cells
 from forge.embedded.api.tables.printers import (
     GENERIC,

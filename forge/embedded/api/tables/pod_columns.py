@@ -1,7 +1,5 @@
 """The table columns of Pods."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from forge.embedded.api.machinery.values import Json, dig

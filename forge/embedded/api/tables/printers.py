@@ -3,25 +3,22 @@
 A cell function takes the object and the current time, which it needs to show an age.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.openapi import data
+from forge.frozen import Frozen
 
-Cell = Callable[[Json, datetime], Any]
+type Cell = Callable[[Json, datetime], Any]
 
 NONE = "<none>"
 _NAME = "ObjectMeta#name"
 _CREATED = "ObjectMeta#creationTimestamp"
 
 
-@dataclass(frozen=True, slots=True)
-class Column:
+class Column(Frozen):
     """A column of the table that `kubectl get` prints.
 
     Priority 1 is shown only with `-o wide`. `description` is text or a reference to Kubernetes' API

@@ -1,7 +1,5 @@
 """Convert objects and watch events to Table or PartialObjectMetadata."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from datetime import datetime
 from typing import Any

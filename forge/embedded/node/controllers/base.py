@@ -1,7 +1,5 @@
 """The base class of the workload controllers."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from forge.embedded.api.cluster import Cluster

@@ -1,7 +1,5 @@
 """The Deployment controller, which creates ReplicaSets and scales them to the sizes from rollout.py."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ A Service usually gets one slice. If a named target port has different numbers o
 slice for each set of numbers.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ process's clock from the last observed renewal, so clock skew does not matter an
 lease.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field

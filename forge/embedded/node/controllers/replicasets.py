@@ -3,8 +3,6 @@
 Each step reconciles every ReplicaSet without awaiting, so it never acts on a stale pod list.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

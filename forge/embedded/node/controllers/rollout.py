@@ -4,19 +4,17 @@ A rolling update keeps at most replicas + maxSurge pods, and at least replicas -
 new ReplicaSet grows first. Then old ones shrink, starting with unavailable pods.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.node.objects import name_of, uid_of
 from forge.embedded.node.pods import condition, parse_timestamp
+from forge.frozen import Frozen
 
 HASH = "pod-template-hash"
 REVISION = "deployment.kubernetes.io/revision"
@@ -57,8 +55,7 @@ def revision(replica_set: Json) -> int:
     return int(text) if text.isdigit() else 0
 
 
-@dataclass(frozen=True, slots=True)
-class RolloutBounds:
+class RolloutBounds(Frozen):
     """Desired replicas, with maxSurge and maxUnavailable as pod counts."""
 
     replicas: int

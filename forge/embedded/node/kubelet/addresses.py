@@ -4,8 +4,6 @@ Allocation is round-robin, so a released address, which clients may still hold, 
 The first address of the range is reserved for the node.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 from collections.abc import Container

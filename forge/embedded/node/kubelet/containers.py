@@ -4,14 +4,13 @@ The kubelet decides restarts instead of the supervisor, because it knows the pod
 deletion. A container that died with the daemon is reported as killed, with exit code 137.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.process.lifecycle import restart
 from forge.embedded.process.spec import Backoff, ProcessPhase, ProcessStatus
+from forge.frozen import Frozen
 
 BACKOFF = Backoff(first_s=0.5, cap_s=60.0, stable_s=10.0)
 """The back-off between restarts of a container.
@@ -55,8 +54,7 @@ class ContainerState:
     last_warnings: dict[str, str] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerAction:
+class ContainerAction(Frozen):
     """The next action for a container: start it, check again after `wait_s`, or wait for an event."""
 
     start: bool = False

@@ -1,7 +1,5 @@
 """Dependencies shared by all pod workers: supervisor, API client, clock and directories."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -27,6 +25,7 @@ from forge.embedded.node.objects import (
 from forge.embedded.node.recorder import EventRecorder
 from forge.embedded.node.runtime.images import ImageMap
 from forge.embedded.process.supervisor import Supervisor
+from forge.frozen import Frozen
 
 ACCESS_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 _STORAGE = {"configMap": CONFIG_MAPS, "secret": SECRETS}
@@ -108,8 +107,7 @@ class KubeletDependencies:
         return self.folder / "pods" / uid
 
 
-@dataclass(frozen=True, slots=True)
-class ConfigLookup:
+class ConfigLookup(Frozen):
     """Look up ConfigMaps and Secrets in one namespace."""
 
     objects: ObjectClient

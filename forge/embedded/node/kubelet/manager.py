@@ -4,8 +4,6 @@ Containers die with the daemon. After a restart, pods that still exist are start
 count, and leftovers of deleted pods are removed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -29,6 +27,7 @@ from forge.embedded.process.kernel import procfs
 from forge.embedded.process.spec import ProcessStatus
 from forge.embedded.process.supervisor import Supervisor
 from forge.embedded.process.surroundings import environ
+from forge.frozen import Frozen
 
 log = logging.getLogger("forge.embedded.node.kubelet")  # a stable name: it appears in the JSON log
 _RENEW_S = 60.0
@@ -38,8 +37,7 @@ No Lease is needed, because the node shares the API server's process.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class KubeletConfig:
+class KubeletConfig(Frozen):
     """Kubelet settings. `folder` holds pod and process data; `url` is the API server."""
 
     cluster: Cluster

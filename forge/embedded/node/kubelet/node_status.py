@@ -1,20 +1,17 @@
 """Build the Node object and its status. No I/O."""
 
-from __future__ import annotations
-
 import platform
-from dataclasses import dataclass
 
 from forge.embedded.api.handlers.nonresource import GIT_VERSION
 from forge.embedded.api.machinery.values import Json
+from forge.frozen import Frozen
 
 EMBEDDED = "forge.praxis.dev/embedded"
 _PODS = "250"
 _ROLE = "node-role.kubernetes.io/control-plane"
 
 
-@dataclass(frozen=True, slots=True)
-class MachineInfo:
+class MachineInfo(Frozen):
     """The host's total capacity, kernel, boot ID and machine ID."""
 
     processors: int

@@ -4,11 +4,8 @@
 after the client has consumed the previous ones, so a slow client uses no extra memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
-from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from forge.embedded.api import status
@@ -25,6 +22,7 @@ from forge.embedded.process.spec import ProcessStatus
 from forge.embedded.process.supervisor import Supervisor
 from forge.embedded.process.surroundings import follow
 from forge.embedded.process.surroundings.follow import LogLine, LogReader
+from forge.frozen import Frozen
 
 _POLL_S = 0.05
 """The seconds between polls when following a log."""
@@ -33,8 +31,7 @@ _FOLLOW_TIMEOUT_S = 4 * 3600.0
 _TRUE = ("true", "1", "True")
 
 
-@dataclass(frozen=True, slots=True)
-class PodLogOptions:
+class PodLogOptions(Frozen):
     """Parsed log options. `tail` is in lines, `since` in Unix seconds and `limit` in bytes."""
 
     container: str
@@ -105,8 +102,7 @@ def line_bytes(line: LogLine, *, timestamps: bool) -> bytes:
     return text.encode()
 
 
-@dataclass(frozen=True, slots=True)
-class PodLogs:
+class PodLogs(Frozen):
     """The API server's handler for `kubectl logs`, which reads the process supervisor's log files."""
 
     supervisor: Supervisor

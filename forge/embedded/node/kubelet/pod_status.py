@@ -1,17 +1,14 @@
 """Compute a pod's phase and conditions from its container statuses. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from forge.embedded.api.machinery.values import Json, dig
+from forge.frozen import Frozen
 
 _ORDER = ("PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled")
 
 
-@dataclass(frozen=True, slots=True)
-class PodAddresses:
+class PodAddresses(Frozen):
     """A pod's host IP and pod IP."""
 
     host: str

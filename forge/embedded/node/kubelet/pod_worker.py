@@ -4,8 +4,6 @@ A worker wakes on changes to the pod, its processes, its probes or its namespace
 on timers. It is level-triggered: every pass rereads the pod and its processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shutil

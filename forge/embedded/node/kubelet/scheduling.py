@@ -1,7 +1,5 @@
 """Check whether a pod fits the single node, with kube-scheduler's messages. No I/O."""
 
-from __future__ import annotations
-
 from forge.embedded.api.machinery import selectors
 from forge.embedded.api.machinery.values import Json, dig
 

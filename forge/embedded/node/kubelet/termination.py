@@ -4,8 +4,6 @@ The grace period includes the hook and can be shortened while it runs. A termina
 restarted until it has exited.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

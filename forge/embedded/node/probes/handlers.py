@@ -1,11 +1,8 @@
 """Execute a container's probes and lifecycle hooks."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.node.probes import thresholds
@@ -13,18 +10,18 @@ from forge.embedded.node.probes.thresholds import ProbeKind, ProbeState
 from forge.embedded.process.lifecycle import probes
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.probes import network
 from forge.probes.result import ProbeResult
 
-ProbeCallback = Callable[[ProbeKind, ProbeState, ProbeState, ProbeResult], None]
+type ProbeCallback = Callable[[ProbeKind, ProbeState, ProbeState, ProbeResult], None]
 """A callback for each result of a container's probe.
 
 It receives the probe's kind, its state before and after the check, and the result.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeTarget:
+class ProbeTarget(Frozen):
     """The container to probe, with its supervisor process name and pod address."""
 
     supervisor: Supervisor

@@ -4,8 +4,6 @@ Readiness changes wake the pod worker. A failed liveness or startup probe stops 
 policy then applies.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -5,12 +5,11 @@ first passes, it runs more often than its period, because lab programs start qui
 pass the probe, but at most one failure per period counts.
 """
 
-from __future__ import annotations
-
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 
 from forge.embedded.api.machinery.values import Json
+from forge.frozen import Frozen
 
 _FIRST_S = 0.04
 _EAGER_CAP_S = 1.0
@@ -22,8 +21,7 @@ class ProbeKind(StrEnum):
     LIVENESS = "Liveness"
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeSettings:
+class ProbeSettings(Frozen):
     """A probe's timing and thresholds."""
 
     delay_s: float
@@ -43,8 +41,7 @@ def rule(probe: Json) -> ProbeSettings:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeState:
+class ProbeState(Frozen):
     """The accumulated results of a container's startup, readiness or liveness probe.
 
     Attributes:

@@ -1,7 +1,5 @@
 """Update a volume's files with one rename, like the kubelet's AtomicWriter."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 

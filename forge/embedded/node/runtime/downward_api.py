@@ -1,7 +1,5 @@
 """Resolve downward API references for environment variables and volumes. No I/O."""
 
-from __future__ import annotations
-
 import math
 import re
 

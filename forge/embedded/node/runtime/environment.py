@@ -4,23 +4,20 @@ Service variables come first, then envFrom, then env; later values win. `$(NAME)
 variable, `$$` escapes a dollar sign, and unknown references are left as they are.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.node.runtime import downward_api
+from forge.frozen import Frozen
 
 _REFERENCE = re.compile(r"\$\$|\$\(([^()]*)\)")
-Lookup = Callable[[str, str], Json | None]
+type Lookup = Callable[[str, str], Json | None]
 """Look up a `configMap` or `secret` by name in the pod's namespace."""
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerEnvironment:
+class ContainerEnvironment(Frozen):
     """Resolved variables, or the `problem` that prevents the container from starting."""
 
     values: dict[str, str]

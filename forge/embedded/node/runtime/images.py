@@ -6,8 +6,6 @@ The command acts as the entrypoint: a container's `command` replaces it and `arg
 are normalized, so `docker.io/library/app:latest` matches `app`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

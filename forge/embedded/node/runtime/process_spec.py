@@ -1,9 +1,5 @@
 """Build the ProcessSpec for a container."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
-
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.node.kubelet.dependencies import KubeletDependencies
 from forge.embedded.node.objects import SERVICES, name_of, namespace_of, uid_of
@@ -11,6 +7,7 @@ from forge.embedded.node.runtime import environment
 from forge.embedded.node.runtime.images import argv
 from forge.embedded.node.runtime.volume_manager import VolumeManager
 from forge.embedded.process.spec import ProcessSpec
+from forge.frozen import Frozen
 
 _CLOSING_GRACE_S = 5.0
 """The cap on a container's grace period when the cluster stops, so that `down` does not take 30 s."""
@@ -18,8 +15,7 @@ _CLOSING_GRACE_S = 5.0
 NO_IMAGE = "ImagePullBackOff"
 
 
-@dataclass(frozen=True, slots=True)
-class StartFailure:
+class StartFailure(Frozen):
     """Why a container cannot start: its waiting reason and message, and the event text."""
 
     reason: str

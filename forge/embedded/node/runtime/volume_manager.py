@@ -3,8 +3,6 @@
 Like the kubelet, it renews tokens at 80% of their lifetime. Other updates are event-driven.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

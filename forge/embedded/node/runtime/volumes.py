@@ -1,31 +1,28 @@
 """Compute the files of configMap, secret, downwardAPI and projected volumes. No I/O."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.node.runtime import downward_api
 from forge.embedded.node.runtime.environment import Lookup
+from forge.frozen import Frozen
 
 _MODE = 0o644
-TokenSource = Callable[[str, int], str]
+type TokenSource = Callable[[str, int], str]
 """A function that issues a service account token for an audience and a lifetime in seconds.
 
 It returns "" if the API server refuses, for example because the ServiceAccount is missing.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class VolumeFile:
+class VolumeFile(Frozen):
     content: bytes
     mode: int
 
 
-@dataclass(frozen=True, slots=True)
-class VolumeContent:
+class VolumeContent(Frozen):
     """A volume's files by relative path, or the `problem` that prevents mounting it."""
 
     files: dict[str, VolumeFile] = field(default_factory=dict)

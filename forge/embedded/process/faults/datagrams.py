@@ -1,7 +1,5 @@
 """Relay UDP datagrams between the services of one supervisor, applying their links and faults."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -7,8 +7,6 @@ supervisor, so its connection normally has no relay. This relay, the front, shar
 own connections to that address have the mark, and so reach the service.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -10,8 +10,6 @@ A fault calls this machine `host`. Its programs reach a service in three ways:
   address that Forge gives to a test gets its relay at once, before any fault.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

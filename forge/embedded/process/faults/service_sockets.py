@@ -1,7 +1,5 @@
 """Find a running service's sockets, and change which packets they take. None of this needs a privilege."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno
@@ -32,7 +30,7 @@ _WAKE_UPS = (socket.SHUT_RD,) * 20 + (socket.SHUT_RDWR,) * 180
 Readers come first, because that sends the client no end of file before the reset.
 """
 
-Ends = tuple[Address, Address]
+type Ends = tuple[Address, Address]
 """The server's and the client's end of a connection."""
 
 

@@ -1,7 +1,5 @@
 """Pause, resume and find the sockets of a supervised process and its descendants."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

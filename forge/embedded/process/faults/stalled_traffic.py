@@ -1,7 +1,5 @@
 """Notice the traffic that a partition stops in the kernel, where no relay reads it."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

@@ -6,8 +6,6 @@ service always goes through a relay, so that a later fault reaches it. A datagra
 dropped, or sent later on the service's behalf. The peer still sees the sender's own address.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -36,7 +34,7 @@ from forge.embedded.process.spec import ProcessSpec
 
 log = logging.getLogger(__name__)
 
-Paths = Mapping[str, Mapping[str, Mapping[str, float]]]
+type Paths = Mapping[str, Mapping[str, Mapping[str, float]]]
 """The impairments between services: the fields of a `Shaper`, by sender and then by receiver."""
 
 _HOST = "127.0.0.1"

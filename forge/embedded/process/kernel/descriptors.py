@@ -1,7 +1,5 @@
 """Raise the limit on open files, since a relayed connection needs two and a process three."""
 
-from __future__ import annotations
-
 import resource
 
 _DESCRIPTORS = 65_536

@@ -4,8 +4,6 @@ Some Python builds (conda-forge's) lack `os.pidfd_open` although the kernel has 
 back to syscall(2).
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

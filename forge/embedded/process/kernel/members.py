@@ -9,8 +9,6 @@ service, are tied together in two ways, without root:
   RLIMIT_LOCKS, which Linux has ignored since 2.4.25, and is made of the leader's PID and start time.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import resource

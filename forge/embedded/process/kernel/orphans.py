@@ -7,8 +7,6 @@ Ubuntu, the supervisor may also serve only its descendants' socket calls, which 
 Call these functions from the event loop's thread.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

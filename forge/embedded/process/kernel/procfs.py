@@ -5,17 +5,15 @@ PRAXIS_FORGE_ID=<scope>/<name>/<instance>, or matches a recorded PID, start time
 covers programs that overwrite their environment to set a title.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
 import time
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 from forge.embedded.process.kernel import linux
+from forge.frozen import Frozen
 
 MARKER = "PRAXIS_FORGE_ID"
 
@@ -25,8 +23,7 @@ _KILL_TIMEOUT_S = 5.0
 """Seconds to wait for processes to exit after SIGKILL. Only one in uninterruptible sleep takes longer."""
 
 
-@dataclass(frozen=True, slots=True)
-class ProcessIdentity:
+class ProcessIdentity(Frozen):
     """A PID made unique by its start time (clock ticks since boot) and the boot ID."""
 
     pid: int

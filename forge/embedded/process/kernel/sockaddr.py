@@ -1,12 +1,10 @@
 """Convert the kernel's socket addresses. An IPv4-mapped address is written as plain IPv4."""
 
-from __future__ import annotations
-
 import os
 import socket
 import struct
 
-Address = tuple[str, int]
+type Address = tuple[str, int]
 
 MAX_SIZE = 128
 _MAPPED = bytes(10) + b"\xff\xff"

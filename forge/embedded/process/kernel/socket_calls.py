@@ -1,7 +1,5 @@
 """Read and answer the socket calls that the filter of seccomp.py reports."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno
@@ -13,14 +11,14 @@ import socket
 import struct
 import subprocess
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from forge.embedded.process import seccomp
 from forge.embedded.process.kernel import linux, procfs, sockaddr
+from forge.frozen import Frozen
 
-Address = tuple[str, int]
+type Address = tuple[str, int]
 
 FOREIGN_LISTENER = (
     "another program's seccomp listener covers this process, "
@@ -43,8 +41,7 @@ _NAMES = {number: name for name, number in seccomp.SYSCALLS._asdict().items()} i
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-@dataclass(frozen=True, slots=True)
-class Message:
+class Message(Frozen):
     """One message of an intercepted send call.
 
     `to` is its destination, if it has one. `parts` returns where its data lies in the caller's memory, and

@@ -4,8 +4,6 @@ sock_diag(7) looks one socket up in microseconds, and needs no privilege. A kern
 tables in /proc/net, which take milliseconds to read even when they are empty.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import socket
@@ -19,8 +17,8 @@ from pathlib import Path
 from forge.embedded.process.kernel import procfs
 from forge.socket_tables import LISTENING, TIME_WAIT, TcpSocket, address_text, parse_tables
 
-Address = tuple[str, int]
-Tables = dict[str, list[str]]
+type Address = tuple[str, int]
+type Tables = dict[str, list[str]]
 
 _ANY = "0.0.0.0"  # noqa: S104 - compared, not bound
 _WILDCARDS = (_ANY, "::")

@@ -3,15 +3,13 @@
 Its whole process group is killed when it exits or times out.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from forge.embedded.process.lifecycle import spawn
 from forge.embedded.process.lifecycle.supervised import ResolvedCommand
+from forge.frozen import Frozen
 
 MAX_OUTPUT = 64 * 1024
 """The most bytes of a probe's or hook's stdout, and of its stderr, that are kept.
@@ -20,8 +18,7 @@ The kubelet keeps 10 KiB.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class ExecResult:
+class ExecResult(Frozen):
     """A command's truncated output and exit code: 128 + N for signal N, or None after a timeout."""
 
     code: int | None

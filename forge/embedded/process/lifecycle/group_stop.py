@@ -5,8 +5,6 @@ server still saves its data. So the service counts as running until its last pro
 a signal handler starts, such as a last backup, gets the rest of the grace period but no signal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """The exec probe, with the kubelet's semantics."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 from forge.embedded.process.lifecycle.execute import ExecResult

@@ -4,25 +4,23 @@
 on creation and then after every change. A directory without a record is an aborted creation and is removed.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import os
 import shutil
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from forge import atomic
 from forge.embedded.process.kernel import members, procfs
 from forge.embedded.process.spec import ProcessPhase, ProcessStatus, is_container, to_json
+from forge.frozen import Frozen
 
 _FILE = "record.json"
 
 
-@dataclass(frozen=True, slots=True)
-class ProcessRecord:
+class ProcessRecord(Frozen):
     """What the supervisor saves on disk about one process, to clean up after a crash.
 
     `root` is the directory of the process's emulated mounts, `scope` is the supervisor's id, and `boot` is

@@ -3,8 +3,6 @@
 The delay doubles after each short run, up to a cap, and resets after a stable run.
 """
 
-from __future__ import annotations
-
 from forge.embedded.process.spec import Backoff, ProcessPhase, ProcessRestartPolicy
 
 

@@ -3,8 +3,6 @@
 On Linux the child is also killed when the thread that started it exits.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

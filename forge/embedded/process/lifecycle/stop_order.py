@@ -11,10 +11,9 @@ signalled the whole tree. A second signal would end a worker at once, so the pro
 ends or SIGKILL is near.
 """
 
-from __future__ import annotations
-
-from dataclasses import dataclass
 from enum import Enum, auto
+
+from forge.frozen import Frozen
 
 
 class Parent(Enum):
@@ -33,8 +32,7 @@ class Turn(Enum):
     AFTER_WRITER = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class Member:
+class Member(Frozen):
     """The facts about a process of a stopping service that decide when it gets the stop signal.
 
     Attributes:

@@ -7,15 +7,13 @@ As with a container, when the main process exits, its descendants are killed bef
 during a graceful stop may they outlive it; see group_stop.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import posixpath
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -39,6 +37,7 @@ from forge.embedded.process.spec import (
 )
 from forge.embedded.process.surroundings import logs, mounts, nested_mounts
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 
 _READ = 64 * 1024
 _LAST_READS = 32
@@ -56,8 +55,7 @@ NOT_STARTED = 127
 """The exit code recorded when a restart cannot start the program, like a shell's "command not found"."""
 
 
-@dataclass(frozen=True, slots=True)
-class ResolvedCommand:
+class ResolvedCommand(Frozen):
     """A command's argv, environment and working directory after mount rewriting."""
 
     argv: tuple[str, ...]

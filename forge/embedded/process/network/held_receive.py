@@ -5,8 +5,6 @@ supervisor watches for both. A timeout is answered with EAGAIN. The call is hand
 signal is pending, or after 10 seconds on a socket without a timeout.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -6,15 +6,13 @@ services (switch.py). Unlike a network namespace, this needs no privilege, and t
 reachable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
 import select
 import socket
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum, auto
 from functools import partial
 from itertools import chain
@@ -31,6 +29,7 @@ from forge.embedded.process.network.localhost import Localhost
 from forge.embedded.process.network.udp_nat import UdpNat
 from forge.embedded.process.relays.peer_relay import begin_connect, in_family
 from forge.embedded.process.spec import OPT_OUT, ProcessSpec
+from forge.frozen import Frozen
 from forge.probes.exemption import mark_as_lab
 
 _TCP_CLOSE = 7
@@ -44,8 +43,7 @@ class Role(Enum):
     PROBE = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class _Caller:
+class _Caller(Frozen):
     process: str
     host: Host
     role: Role

@@ -3,8 +3,6 @@
 This module redirects their `bind` and `connect` calls to the addresses that listeners.py chooses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,14 +1,12 @@
 """Read this machine's DNS settings, and check whether a lookup would reach the lab's name server."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from ipaddress import ip_address
 from pathlib import Path
 
 from forge.embedded.process.kernel import procfs
+from forge.frozen import Frozen
 
 DNS_PORT = 53
 DAEMON_SOCKETS = ("/run/systemd/resolve/io.systemd.Resolve", "/var/run/nscd/socket", "/run/nscd/socket")
@@ -22,8 +20,7 @@ _DOCKER_RESOLVER = "127.0.0.11"
 _ETC = Path("/etc")
 
 
-@dataclass(frozen=True, slots=True)
-class ResolverSettings:
+class ResolverSettings(Frozen):
     """The content of resolv.conf."""
 
     servers: tuple[str, ...]

@@ -1,7 +1,5 @@
 """A name server that answers for the lab, and passes every other query unchanged to the machine's."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -5,8 +5,6 @@ valid in one network namespace. The kernel gives it to only one process, of any 
 process ends.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 

@@ -4,8 +4,6 @@ musl, c-ares and many other clients drop a reply that does not come from the add
 socket whose datagrams were redirected also has the source of its replies translated back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

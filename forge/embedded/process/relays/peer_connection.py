@@ -4,8 +4,6 @@ A relay's kernel would acknowledge whatever a service sends, so neither keepaliv
 notice a cut. While a direction is cut, the relay's socket therefore discards the sender's packets.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """The relay that carries one service's TCP connections to one port of another."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

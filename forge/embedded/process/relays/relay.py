@@ -8,8 +8,6 @@ Connections register file descriptors with the event loop, not socket objects. F
 asyncio formats and discards a KeyError, which costs a `getsockname` and a `getpeername`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -34,7 +32,7 @@ _ACCEPT_PAUSE_S = 0.1
 
 _RESET = struct.pack("ii", 1, 0)
 
-Address = tuple[str, int]
+type Address = tuple[str, int]
 
 
 class TcpRelay:

@@ -4,8 +4,6 @@ A relay cannot lose part of a TCP stream. It delays the data instead, by the ret
 loss would have cost, and does not imitate congestion control. Times are those of the event loop's clock.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from random import Random
 from typing import Final, NamedTuple

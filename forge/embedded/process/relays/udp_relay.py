@@ -4,8 +4,6 @@ Each client gets its own upstream socket so that replies can be routed back. As 
 30 idle seconds. Datagrams are dropped when a buffer is full.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -15,7 +13,7 @@ from collections.abc import Callable, Sequence
 from forge.embedded.process.relays.relay import family_of
 from forge.embedded.process.relays.shapers import DIRECT, Route, Shaper
 
-Address = tuple[str, int]
+type Address = tuple[str, int]
 _IDLE_S = 30.0
 _MAX_CLIENTS = 4096
 _DATAGRAM = 65_535

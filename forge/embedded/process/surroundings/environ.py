@@ -4,8 +4,6 @@ As with a container, the caller's tokens and proxy settings are not inherited. O
 zone, loader and CA certificate variables are kept. Python output is unbuffered, as in most images.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

@@ -5,17 +5,16 @@ repeats lines. A reader more than two rotations behind misses the deleted files,
 the next line.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections import deque
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import BinaryIO, Protocol
 
 from forge.embedded.process.surroundings import logs
+from forge.frozen import Frozen
 
 POLL_S = 0.05
 _CHUNK = 256 * 1024
@@ -30,8 +29,7 @@ class Cancel(Protocol):
     def wait(self, timeout: float | None = None) -> bool: ...
 
 
-@dataclass(frozen=True, slots=True)
-class LogLine:
+class LogLine(Frozen):
     """One line of a process's output.
 
     `at` is in Unix seconds, `stream` is stdout or stderr, and `run` counts starts. `is_after_gap` means that

@@ -7,8 +7,6 @@ Files have increasing numbers, such as 00000007.log, and the last two are kept. 
 never written again, which lets readers follow rotation.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

@@ -11,8 +11,6 @@ punctuation. So `KEY=/etc/app` and `/a:/etc/app/bin` are rewritten, but `/etc/ap
 `http://host/etc/app` are not.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

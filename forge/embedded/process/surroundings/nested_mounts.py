@@ -6,8 +6,6 @@ and before it is started anew or removed. If the process has renamed a link, the
 then too. Deleting a link does not change the source.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

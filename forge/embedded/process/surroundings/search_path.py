@@ -4,8 +4,6 @@ The commands share a directory with Forge's Python. That Python must not shadow 
 `pipx install` it lacks the user's libraries.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Test whether a KIND cluster's load-balancer addresses accept connections."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from ipaddress import IPv4Interface, ip_address

@@ -1,13 +1,11 @@
 """Notice that KIND nodes have restarted, and wait for their pods and load-balancer addresses."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final
 
+from forge.frozen import Frozen
 from forge.host.clusters import readiness
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.host.clusters.kind import faulted_nodes, recovery
@@ -24,8 +22,7 @@ _FILE: Final = "node-starts.json"
 _LEASE: Final = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
 
 
-@dataclass(frozen=True, slots=True)
-class NodeBoot:
+class NodeBoot(Frozen):
     """One boot of a KIND cluster. `started` maps each node's name to the Unix time of its last start."""
 
     started: Mapping[str, float]

@@ -4,8 +4,6 @@ kind does this only for a single node. Otherwise nothing could be scheduled, Met
 would announce a load balancer's address.
 """
 
-from __future__ import annotations
-
 from copy import deepcopy
 
 from forge.errors import OperationFailed

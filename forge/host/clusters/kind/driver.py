@@ -1,7 +1,5 @@
 """The KIND driver. The kind command creates a cluster; later operations act on its node containers."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import threading

@@ -4,8 +4,6 @@ kind prints `ERROR:` and then the output of the command that failed. kubeadm's h
 the innermost error, and then a Go stack trace for each layer that wrapped it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -3,8 +3,6 @@
 The drivers do not see the lab's state, so each such node has a file in the cluster's folder.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

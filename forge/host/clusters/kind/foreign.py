@@ -1,7 +1,5 @@
 """Reach a kind cluster that Forge did not create, through its node containers on this engine."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 

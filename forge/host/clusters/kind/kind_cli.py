@@ -3,8 +3,6 @@
 Each run gets a private kubeconfig, because a killed kind or kubectl leaves a lock file on a shared one.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Inject and undo faults on single nodes of a kind cluster, through their containers."""
 
-from __future__ import annotations
-
 from forge.host.clusters.kind import faulted_nodes, node_partition, nodes, power
 from forge.host.clusters.kind.boot import NodeBoot
 from forge.host.clusters.kind.nodes import Node

@@ -3,8 +3,6 @@
 That command would write them to disk before they can be masked, and has no limit on their length.
 """
 
-from __future__ import annotations
-
 from forge.host import command
 from forge.host.clusters.kind.nodes import Node
 from forge.host.engine import Engine

@@ -4,8 +4,6 @@ This machine still reaches the node's ports. It calls from the network's gateway
 from an address that only the node's default route covers. Other nodes and pods have routes of their own.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from forge.errors import OperationFailed

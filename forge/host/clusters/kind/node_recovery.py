@@ -3,8 +3,6 @@
 Kubernetes may not have noticed the fault yet, and then still serves the status from before it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from forge.host.clusters.kind import recovery

@@ -3,15 +3,14 @@
 kind cannot add Forge's labels to its containers, so ownership comes from the labels of their network.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from forge.frozen import Frozen
 from forge.host.engine import Engine, EngineError, containers, labels
 from forge.host.engine.models import ContainerInfo
 from forge.plan.values import Owner
@@ -23,8 +22,7 @@ _STOP_S = 10
 _QUIET_S = 0.3
 
 
-@dataclass(frozen=True, slots=True)
-class Node:
+class Node(Frozen):
     """The container of one KIND node.
 
     Attributes:

@@ -5,11 +5,9 @@ this environment if its ID matches the stored one, or if the state directory rec
 are on the environment's network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 
+from forge.frozen import Frozen
 from forge.host.clusters import owner_marker
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.host.clusters.kind import faulted_nodes, nodes
@@ -21,8 +19,7 @@ from forge.plan.values import UNREACHABLE, Observed, Owner, Phase
 _MARKER_TIMEOUT_S = 10.0  # a busy API server must not look stopped; a stopped one refuses at once
 
 
-@dataclass(frozen=True, slots=True)
-class KindObserver:
+class KindObserver(Frozen):
     """Determines the owner and phase of one KIND cluster.
 
     Attributes:

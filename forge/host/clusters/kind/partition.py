@@ -6,8 +6,6 @@ the other clusters' pod and Service ranges are dropped too. routes.py keeps thos
 FORGE-PEERS.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import product
 

@@ -1,7 +1,5 @@
 """The error for a fault that cannot be injected or undone, because no command runs on a paused node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from forge.errors import OperationFailed

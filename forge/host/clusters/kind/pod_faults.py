@@ -1,7 +1,5 @@
 """Pause, suspend and kill pod containers through the containerd of KIND nodes, bypassing the kubelet."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 

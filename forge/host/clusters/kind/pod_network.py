@@ -3,8 +3,6 @@
 forge/plan/faults/pod_traffic.py builds the rules, and explains in which chains they go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from contextlib import closing

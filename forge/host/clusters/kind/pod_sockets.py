@@ -3,14 +3,12 @@
 The node enters each pod's network namespace, so a pod's image needs no tools.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Final
 
+from forge.frozen import Frozen
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.shell import Shell
 from forge.host.links.keepalives import send_keepalives
@@ -33,8 +31,7 @@ done
 _PLACE: Final = re.compile(r"^(\S+) .*dev veth.* src ([0-9a-f.:]+) .* link-netns (\S+)", re.MULTILINE)
 
 
-@dataclass(frozen=True, slots=True)
-class _Namespace:
+class _Namespace(Frozen):
     """A pod's network namespace, and the node's addresses from which the kubelet probes the pod."""
 
     name: str

@@ -5,8 +5,6 @@ A node then rewrites its certificates, its pods dial another cluster's API until
 several control planes never find each other. On Podman, the nodes are simply stopped and started.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Check for the kind command and its node images, and pull the images."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import re

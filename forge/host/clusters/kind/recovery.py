@@ -4,8 +4,6 @@ After a restart the API serves the status that etcd stored before it: nodes Read
 available. Only timestamps later than the node's start show what runs now.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 

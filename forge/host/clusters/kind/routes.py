@@ -9,13 +9,11 @@ ACCEPT rule is inserted before its rule. kube-proxy marks packets that reach a S
 range, so its mark is cleared again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 
 from forge.errors import OperationFailed
+from forge.frozen import Frozen
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.nodes import Node
 from forge.host.engine import Engine
@@ -34,8 +32,7 @@ done
 """
 
 
-@dataclass(frozen=True, slots=True)
-class _NodeRoutes:
+class _NodeRoutes(Frozen):
     """The routes and firewall rules of one KIND node.
 
     Attributes:

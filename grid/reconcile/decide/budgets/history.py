@@ -6,8 +6,6 @@ Gateways report totals without times. All that is known about new spend is the e
 have happened: after its gateway started, and after the start of the last leader that read that gateway.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Container
 from dataclasses import dataclass

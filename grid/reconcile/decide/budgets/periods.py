@@ -3,8 +3,6 @@
 Sites agree on a period's name without agreeing on the time, so each period is a counter of its own.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from functools import lru_cache

@@ -6,8 +6,6 @@ it is the last total that one leader of that site's operator gossiped, with its 
 leader says that it has included the receipt.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container, Iterable, Mapping
 from typing import Final

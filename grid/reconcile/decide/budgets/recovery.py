@@ -5,8 +5,6 @@ for this site, which has no time. To either, the site adds only spend
 that certainly came later, so the result stays a lower bound.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

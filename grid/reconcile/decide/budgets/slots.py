@@ -1,7 +1,5 @@
 """Each site's spend totals (slots), and how they are exchanged with peers. A slot only grows."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

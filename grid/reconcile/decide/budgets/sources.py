@@ -5,8 +5,6 @@ that include it, and only the difference is added. Both are stored in one status
 starts from any stored ledger, however old, counts nothing twice.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Collection, Container, Mapping, Sequence

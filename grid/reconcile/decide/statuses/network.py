@@ -1,7 +1,5 @@
 """Build a GridNetwork's status and Events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Build an InferenceProvider's status and Events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Helpers for the conditions, Events and messages of GridNetworks, GridSites and InferenceProviders."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from grid.crd.base import Condition

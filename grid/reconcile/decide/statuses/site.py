@@ -1,7 +1,5 @@
 """Build a GridSite's status and Events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -58,7 +56,7 @@ class SiteGossip:
 
 
 # The inputs for which each site's stored status is known to be current.
-SiteStatusCache = Mapping[str, tuple[GridSite, SiteState, SiteGossip]]
+type SiteStatusCache = Mapping[str, tuple[GridSite, SiteState, SiteGossip]]
 
 
 def site_statuses(

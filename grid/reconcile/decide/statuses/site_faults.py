@@ -1,7 +1,5 @@
 """GridSite conditions that exist only while false, and say why a site's models get no traffic."""
 
-from __future__ import annotations
-
 from grid.crd.conditions import ConditionUpdate
 from grid.mesh.model import Drain
 from grid.reconcile.decide.statuses.reporting import join_names

@@ -1,7 +1,5 @@
 """List in a GridSite's status the providers that the site gossips, even those that no gateway can use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 

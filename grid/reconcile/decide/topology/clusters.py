@@ -3,8 +3,6 @@
 A provider's health and load play no part, so a failover never reloads a gateway's configuration.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Decide the writes, deletions and status of topology ConfigMaps."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

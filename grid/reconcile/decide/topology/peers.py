@@ -1,7 +1,5 @@
 """List the sites that may call this site's provider gateway, and that may use each restricted provider."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from grid.contract.topology import Peer

@@ -3,8 +3,6 @@
 Drained and unhealthy providers keep their routes, because an edge may still use an older overlay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """Render the whole configuration of a cluster-local gateway, which authenticates no client."""
 
-from __future__ import annotations
-
 import json
 
 from grid.contract.names import OVERLAY_KEY

@@ -1,7 +1,5 @@
 """Routing log fields are bounded and contain no client data."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Failover between candidates: limits, metrics and log fields."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

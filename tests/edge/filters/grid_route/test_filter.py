@@ -1,7 +1,5 @@
 """Overlay routing, session affinity and spoofed routing headers."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

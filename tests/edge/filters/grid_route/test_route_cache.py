@@ -1,7 +1,5 @@
 """Cached routing decisions equal uncached ones across reloads and failures."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from tempfile import TemporaryDirectory
 

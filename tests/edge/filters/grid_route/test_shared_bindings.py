@@ -1,7 +1,5 @@
 """Session bindings across gateways, with a real redis-server."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 
 import pytest

@@ -1,7 +1,5 @@
 """Over any mix of APIs, hang-ups, refusals and kills, a tenant is charged what the backend reported."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

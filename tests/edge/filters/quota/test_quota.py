@@ -1,7 +1,5 @@
 """Quotas in one gateway: limits, headers, windows and the ways to use tokens without reporting them."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Quotas across gateways, with a real redis-server that is also paused and killed."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -1,7 +1,5 @@
 """Without a store, a quota holds across the workers of one gateway."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

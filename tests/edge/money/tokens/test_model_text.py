@@ -1,7 +1,5 @@
 """Estimates count text, and nothing else."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Reading token usage from responses."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

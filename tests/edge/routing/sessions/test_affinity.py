@@ -1,7 +1,5 @@
 """Affinity test vectors, session ID validation and secret handling."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import gc

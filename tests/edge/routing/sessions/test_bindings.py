@@ -1,7 +1,5 @@
 """Session binding TTL, table size and creation rate."""
 
-from __future__ import annotations
-
 import dataclasses
 import tracemalloc
 

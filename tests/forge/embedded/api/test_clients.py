@@ -1,7 +1,5 @@
 """The official Python client: typed, dynamic, async and leader election."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """The nesting limit applies to all input, and accepted documents work in every format."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

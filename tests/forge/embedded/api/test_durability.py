@@ -1,7 +1,5 @@
 """Acknowledged writes survive SIGKILL, and watches resume."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Arbitrary requests never cause a traceback, and rejected ones change nothing."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

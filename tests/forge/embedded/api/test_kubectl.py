@@ -3,8 +3,6 @@
 KUBECTL names further binaries (separated like PATH), so that more than one version can be run.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path

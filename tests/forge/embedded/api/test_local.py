@@ -1,7 +1,5 @@
 """The in-process API client."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

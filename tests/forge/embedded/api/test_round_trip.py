@@ -1,7 +1,5 @@
 """Reading an object in any format and writing it back is a no-op."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from functools import cache

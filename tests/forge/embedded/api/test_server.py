@@ -1,7 +1,5 @@
 """Error handling over real HTTPS connections."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

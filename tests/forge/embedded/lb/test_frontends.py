@@ -1,7 +1,5 @@
 """Service listeners and their ready backends."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.lb import pools

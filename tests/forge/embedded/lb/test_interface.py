@@ -1,7 +1,5 @@
 """Adding and removing addresses on a network interface."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

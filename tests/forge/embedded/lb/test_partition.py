@@ -1,7 +1,5 @@
 """A partition blocks a client by the cluster that owns its socket, and relays hold or drop its traffic."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """LoadBalancer address allocation follows MetalLB and never shares an address."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Connections to the Services of a running cluster."""
 
-from __future__ import annotations
-
 import json
 import socket
 from typing import Any

@@ -1,7 +1,5 @@
 """A cluster with a node, shared by the tests of one module, which may only add objects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

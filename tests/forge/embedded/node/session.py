@@ -4,8 +4,6 @@ A step has a command (arguments may be single-quoted), an output pattern and std
 build on each other.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from tests.forge.kit.embedded_node import PORT

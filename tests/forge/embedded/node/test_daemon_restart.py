@@ -1,7 +1,5 @@
 """Containers die with the daemon, and a new daemon restarts the same pods."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Deployment rollouts, history and scaling through the real kubectl."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Pod environments, volumes, probes, termination and logs through the real kubectl."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

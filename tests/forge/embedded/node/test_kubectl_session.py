@@ -3,8 +3,6 @@
 KUBECTL names further binaries (separated like PATH); `python -m tests.kind.fetch` gets two versions.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

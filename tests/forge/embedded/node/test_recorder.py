@@ -1,7 +1,5 @@
 """Repeated Events are counted, and none are recorded in a terminating namespace."""
 
-from __future__ import annotations
-
 from forge.embedded.api import kinds
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.controllers import bootstrap

@@ -1,7 +1,5 @@
 """The supervisor daemon: detaching, the socket protocol and cleanup."""
 
-from __future__ import annotations
-
 import json
 import os
 import resource

@@ -1,7 +1,5 @@
 """Python builds without pidfd, and a simulated macOS without pidfd or prctl."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -1,7 +1,5 @@
 """Specs and statuses round-trip through JSON, and no repr shows an environment."""
 
-from __future__ import annotations
-
 import json
 
 from forge.embedded.process.spec import (

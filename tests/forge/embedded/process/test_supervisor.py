@@ -1,7 +1,5 @@
 """Starting, stopping, restarting and removing supervised processes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The supervisor socket: long paths, error encoding and peer credentials."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """The embedded cluster driver, with real daemons."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

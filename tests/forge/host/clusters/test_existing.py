@@ -1,7 +1,5 @@
 """An existing cluster is verified and recorded, but never created or removed."""
 
-from __future__ import annotations
-
 import json
 import stat
 import threading

@@ -1,7 +1,5 @@
 """Image loading and MetalLB in real KIND clusters."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import io

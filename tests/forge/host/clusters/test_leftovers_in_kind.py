@@ -1,7 +1,5 @@
 """KIND clusters are found and removed after their state is lost."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The readiness wait names whatever is still pending."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A cluster's state directory and stored metadata."""
 
-from __future__ import annotations
-
 import stat
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Exit codes and timeouts of commands in embedded services."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """Detecting other users of loopback subnets and ports."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The Host contract on the embedded runtime."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

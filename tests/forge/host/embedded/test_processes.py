@@ -1,7 +1,5 @@
 """Converting services to process specs and back."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Claiming and releasing loopback subnets."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 from dataclasses import replace

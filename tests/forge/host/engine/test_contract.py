@@ -1,7 +1,5 @@
 """The engine contract on a real Docker."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.host.engine.host import ContainerHost

@@ -1,7 +1,5 @@
 """The arguments that create containers and networks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Classifying, shortening and redacting engine errors."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.host.engine import EngineError, errors

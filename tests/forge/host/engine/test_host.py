@@ -1,7 +1,5 @@
 """Labels, foreign objects, networks, users and secrets on a real Docker."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """Reading owners and resource keys from labels."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.host.engine import labels

@@ -1,7 +1,5 @@
 """Mapping container and network states to observed resources."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Parsing port conflicts from the errors of several Docker versions."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.host.engine.ports import binds_overlap, parse_port_conflict

@@ -1,7 +1,5 @@
 """Recovery from a Docker restart or crash during an operation."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

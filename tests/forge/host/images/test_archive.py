@@ -1,7 +1,5 @@
 """Saved images without the layers that a node has."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

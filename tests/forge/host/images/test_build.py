@@ -1,7 +1,5 @@
 """Build progress, Containerfile lookup and builder selection."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Image names, ids and snapshotters on KIND nodes."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.host.images import kind_nodes

@@ -1,7 +1,5 @@
 """containerd's configuration gets a directory for hosts.toml files."""
 
-from __future__ import annotations
-
 import tomllib
 
 import pytest

@@ -1,7 +1,5 @@
 """Splitting image references and summing pull progress."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

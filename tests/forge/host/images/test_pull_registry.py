@@ -1,7 +1,5 @@
 """Pulls from a local registry: progress, login, errors and cancellation."""
 
-from __future__ import annotations
-
 import base64
 import json
 import threading

@@ -1,7 +1,5 @@
 """Resource name resolution, URL paths and apply order."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.host.kube.api_resources import BUILTIN, ApiResource, ResourceIndex, split

@@ -1,7 +1,5 @@
 """The Kubernetes client against the embedded API server."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

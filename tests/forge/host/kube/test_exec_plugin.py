@@ -1,7 +1,5 @@
 """Exec credential plugins: invocation, caching, renewal and secret-free errors."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """Reading and writing single-context kubeconfigs."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

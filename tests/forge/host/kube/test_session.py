@@ -1,7 +1,5 @@
 """Retries, cancellation and errors against a scripted API server."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 import threading

@@ -1,7 +1,5 @@
 """Locked, atomic updates of the user's kubeconfig."""
 
-from __future__ import annotations
-
 import os
 import threading
 from pathlib import Path

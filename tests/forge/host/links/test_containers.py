@@ -1,7 +1,5 @@
 """Cuts on a real engine: between services whose image has no tc, and in a container that poses as a node."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Forge's `tc` commands cut exactly the named directions, on this machine's kernel and without netem."""
 
-from __future__ import annotations
-
 import gzip
 import subprocess
 

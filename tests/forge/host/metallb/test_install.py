@@ -1,7 +1,5 @@
 """MetalLB installation, webhook retries and the manifest cache."""
 
-from __future__ import annotations
-
 import hashlib
 import http.server
 import ssl

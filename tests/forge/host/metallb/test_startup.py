@@ -1,7 +1,5 @@
 """What Forge prepares for MetalLB's first start, and what it leaves alone."""
 
-from __future__ import annotations
-
 import base64
 import threading
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Parsing routes and finding the holders of ports."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

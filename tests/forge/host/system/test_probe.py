@@ -1,7 +1,5 @@
 """Results and timeouts of TCP and HTTP probes."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

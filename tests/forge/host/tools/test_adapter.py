@@ -1,7 +1,5 @@
 """Commands, verified downloads and HTTP requests for stack steps."""
 
-from __future__ import annotations
-
 import hashlib
 import http.server
 import json

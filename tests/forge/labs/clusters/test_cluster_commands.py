@@ -1,7 +1,5 @@
 """The cluster, stack and fault commands on a real embedded lab with two clusters."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

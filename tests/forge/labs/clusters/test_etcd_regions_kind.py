@@ -1,7 +1,5 @@
 """The etcd-regions template on real KIND: one etcd cluster over a flat network."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -1,7 +1,5 @@
 """The two-clusters lab comes up, is idempotent and leaves nothing behind."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

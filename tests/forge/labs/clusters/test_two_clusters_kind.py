@@ -1,7 +1,5 @@
 """The two-clusters lab on real KIND comes up, recovers and leaves nothing behind."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Iterator

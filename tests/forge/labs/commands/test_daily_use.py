@@ -1,7 +1,5 @@
 """Service settings, named copies, watch mode and log export, through the real command on both runtimes."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import socket

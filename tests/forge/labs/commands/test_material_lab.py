@@ -1,7 +1,5 @@
 """Creation, reuse, renewal and removal of a real lab's certificates and secrets, despite interruptions."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

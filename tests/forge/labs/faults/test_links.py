@@ -1,7 +1,5 @@
 """Links and network faults on the embedded two-clusters lab, where door calls west and west calls east."""
 
-from __future__ import annotations
-
 import socket
 import time
 

@@ -1,7 +1,5 @@
 """`fault pause` and `fault partition` on the two-clusters lab, where door calls west and west calls east."""
 
-from __future__ import annotations
-
 import secrets
 import socket
 import urllib.request

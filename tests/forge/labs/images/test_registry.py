@@ -1,7 +1,5 @@
 """A lab's registries, on a real engine and the real registry."""
 
-from __future__ import annotations
-
 import base64
 import json
 import threading

@@ -1,7 +1,5 @@
 """A flat network of two clusters with workers: source addresses, restarts and leaving it."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

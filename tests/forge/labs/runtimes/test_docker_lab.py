@@ -1,7 +1,5 @@
 """The minimal lab on a real container engine, driven by the real command as a non-root user."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The life cycle and crash recovery of a real embedded lab, through the command line."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Matching paths against .dockerignore patterns."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

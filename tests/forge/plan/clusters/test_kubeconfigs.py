@@ -1,7 +1,5 @@
 """Merging and removing kubeconfig entries preserves the user's own."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

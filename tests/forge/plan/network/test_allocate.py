@@ -1,7 +1,5 @@
 """Address allocations are stable and disjoint, and avoid subnets in use."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address, IPv4Network
 
 import pytest

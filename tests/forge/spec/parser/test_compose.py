@@ -1,7 +1,5 @@
 """Composing YAML nodes: positions, strictness and size limits."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """YAML syntax errors have a clear message and location, and quote no value."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

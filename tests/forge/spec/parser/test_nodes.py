@@ -1,7 +1,5 @@
 """Node conversion and path lookup."""
 
-from __future__ import annotations
-
 from forge.spec.parser.compose import compose
 from forge.spec.parser.nodes import Node, ScalarNode, at, child, dotted, plain
 

@@ -1,7 +1,5 @@
 """YAML 1.2 scalar resolution."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

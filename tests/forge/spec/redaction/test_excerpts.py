@@ -1,7 +1,5 @@
 """Error excerpts point at the problem and mask possible secrets."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Detection of source spans that may hold secrets."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.spec.parser.compose import compose

@@ -1,7 +1,5 @@
 """Secret values are masked; references to secrets are not."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.spec.redaction.values import doubtful_words, without_secrets

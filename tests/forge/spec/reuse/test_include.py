@@ -1,7 +1,5 @@
 """Included files merge by name, keep their own paths and lines, and obey the main file's limits."""
 
-from __future__ import annotations
-
 import posixpath
 import threading
 

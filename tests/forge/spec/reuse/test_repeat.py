@@ -1,7 +1,5 @@
 """`repeat` and `extends` give plain entries, in forge.yaml and in template files."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

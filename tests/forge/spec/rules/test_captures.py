@@ -1,7 +1,5 @@
 """Capture ordering and cycle reports."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import KnownFiles, problems, told

@@ -1,7 +1,5 @@
 """Cluster settings must match the driver."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import HEAD, told

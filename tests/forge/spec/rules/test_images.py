@@ -1,7 +1,5 @@
 """Images need a process on the embedded runtime."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import HEAD, told

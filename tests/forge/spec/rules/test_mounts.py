@@ -1,7 +1,5 @@
 """Warnings for single-file mounts that are replaced by rename."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import HEAD, problems

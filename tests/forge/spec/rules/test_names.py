@@ -1,7 +1,5 @@
 """Duplicate names and length limits of derived names."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import HEAD, told

@@ -1,7 +1,5 @@
 """Referenced paths must exist and stay inside spec.root."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import HEAD, KnownFiles, told

@@ -1,7 +1,5 @@
 """Host port conflicts, including wildcard addresses."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """References must resolve to declared names."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import problems, told

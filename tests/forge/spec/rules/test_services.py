@@ -1,7 +1,5 @@
 """Service dependencies must exist and be satisfiable."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import problems, told

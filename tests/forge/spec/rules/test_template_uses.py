@@ -1,7 +1,5 @@
 """Template analysis finds each use with its scope."""
 
-from __future__ import annotations
-
 from forge.spec.files import NoFiles
 from forge.spec.rules.template_uses import find, render_static
 from tests.forge.spec.reading import HEAD, KnownFiles, load_text

@@ -1,7 +1,5 @@
 """Static validation of templates on each cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import HEAD, KnownFiles, problems, told

@@ -1,7 +1,5 @@
 """Warnings when clusters write different content to one file."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.forge.spec.reading import KnownFiles, problems

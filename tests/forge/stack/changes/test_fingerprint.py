@@ -1,7 +1,5 @@
 """A step's fingerprint changes exactly when its inputs do."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

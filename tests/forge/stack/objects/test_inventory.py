@@ -1,7 +1,5 @@
 """Listing the objects that steps declare, without running them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Dependencies from step order, captures, output files and key material."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.plan.resources import StepResource

@@ -1,7 +1,5 @@
 """Flattening stacks into ordered steps with their captures."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from forge.host.files import LabFiles

@@ -1,7 +1,5 @@
 """Parsing and evaluation of wait conditions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

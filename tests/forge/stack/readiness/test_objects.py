@@ -1,7 +1,5 @@
 """Readiness of applied objects, by kind."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Stack fixtures on a real embedded cluster and on a fake one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Run every step type against a real embedded cluster."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import socket

@@ -1,7 +1,5 @@
 """Apply third-party stacks unmodified."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Steps with injected failures of helm, downloads and the API."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping, Sequence

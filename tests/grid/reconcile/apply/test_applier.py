@@ -1,7 +1,5 @@
 """Concurrency, per-object order and the time limit of writes."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 from typing import Any, cast

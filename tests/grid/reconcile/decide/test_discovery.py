@@ -1,7 +1,5 @@
 """Opt-in site discovery and gossiped gateway addresses."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mesh conditions in GridNetwork and GridSite statuses."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

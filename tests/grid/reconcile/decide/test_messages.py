@@ -1,7 +1,5 @@
 """Every unhealthy condition reason has its own message."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

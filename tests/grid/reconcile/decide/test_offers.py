@@ -1,7 +1,5 @@
 """Report freshness, admission limits and pressure."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

@@ -1,7 +1,5 @@
 """Repeated decide-and-apply cycles over an in-memory grid."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Admission and ranking settings from a GridNetwork, with defaults."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

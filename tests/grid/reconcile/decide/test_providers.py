@@ -1,7 +1,5 @@
 """Provider phases from spec errors and probe results."""
 
-from __future__ import annotations
-
 import dataclasses
 from dataclasses import replace
 from typing import Any

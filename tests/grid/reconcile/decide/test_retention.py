@@ -1,7 +1,5 @@
 """What a restarted operator publishes before it hears its peers, second by second in virtual time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

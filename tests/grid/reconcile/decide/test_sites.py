@@ -1,7 +1,5 @@
 """GridSite phase transitions from pins, probes and membership."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The spend ledger never counts more than was spent, and budgets act on what it has counted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Statuses are written only on change, with Events for transitions."""
 
-from __future__ import annotations
-
 import pytest
 
 from grid.crd.network import read_network

@@ -1,7 +1,5 @@
 """Gateway verification by CA, name and pin, with a reason for each failure."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """The prefix cache hit ratio covers recent lookups only."""
 
-from __future__ import annotations
-
 from grid.reconcile.observe.hit_ratio import HitRatioWindow
 
 

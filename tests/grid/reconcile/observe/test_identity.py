@@ -1,7 +1,5 @@
 """Validation of the site certificate's name, issuer, key, validity and pin."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import ssl

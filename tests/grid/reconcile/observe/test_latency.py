@@ -1,7 +1,5 @@
 """Sliding-window P99 from histogram buckets."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

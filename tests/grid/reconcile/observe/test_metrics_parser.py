@@ -1,7 +1,5 @@
 """Built-in metric names, overrides and invalid values in Prometheus text."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

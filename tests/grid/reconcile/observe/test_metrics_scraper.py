@@ -1,7 +1,5 @@
 """Health checks and scrapes of healthy, slow and misbehaving providers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """ConfigMap watches follow the namespaces that resources reference."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

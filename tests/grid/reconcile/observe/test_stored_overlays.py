@@ -1,7 +1,5 @@
 """Overlay ConfigMaps are parsed once, and only for gateways that the operator does not track yet."""
 
-from __future__ import annotations
-
 import pytest
 
 from grid.contract.names import OVERLAY_KEY

@@ -1,7 +1,5 @@
 """RBAC, service account tokens and their error messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Cascading deletion: finalizers, owner references, namespaces and CRDs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

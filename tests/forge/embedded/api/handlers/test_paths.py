@@ -1,7 +1,5 @@
 """Request path parsing matches Kubernetes."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

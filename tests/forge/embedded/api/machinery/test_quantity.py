@@ -1,7 +1,5 @@
 """Quantities keep their value and take the server's canonical form."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 
 import pytest

@@ -1,7 +1,5 @@
 """Selector matching and errors agree with kube-apiserver."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

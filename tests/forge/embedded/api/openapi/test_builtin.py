@@ -1,7 +1,5 @@
 """The packaged types match Kubernetes' definitions."""
 
-from __future__ import annotations
-
 from importlib.resources import files
 
 import pytest

@@ -1,7 +1,5 @@
 """OpenAPI v3 documents match kube-apiserver's and satisfy kubectl."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The generator reads types, tags, markers and comments out of Go source."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Decoding of kubectl's protobuf requests, and rejection of malformed ones."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable, Iterator

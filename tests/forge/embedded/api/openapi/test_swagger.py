@@ -1,7 +1,5 @@
 """OpenAPI v2, as JSON and protobuf, agrees with v3."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """JSON Patch follows RFC 6902, with kube-apiserver's deviations and errors."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Merge patches follow RFC 7386."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

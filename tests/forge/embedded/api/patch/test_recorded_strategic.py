@@ -4,8 +4,6 @@ The recording holds partial objects with server defaults. So the patch result mu
 response, with lists in the same order and no field that the server removed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Strategic merge patches merge lists by their keys, and obey the directives."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Messages print values the way Go prints them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Patterns match and fail as in RE2."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

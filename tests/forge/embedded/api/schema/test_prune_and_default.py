@@ -1,7 +1,5 @@
 """Pruning and defaulting, and their idempotence."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

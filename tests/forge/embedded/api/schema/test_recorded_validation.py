@@ -1,7 +1,5 @@
 """Validation, pruning, defaulting and managedFields match recorded responses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

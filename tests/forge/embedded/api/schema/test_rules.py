@@ -1,7 +1,5 @@
 """Compilation and evaluation of CEL validation rules."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

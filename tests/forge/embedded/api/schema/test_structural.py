@@ -1,7 +1,5 @@
 """Invalid CRD schemas are rejected with kube-apiserver's causes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Server-side apply: field ownership, removal and conflicts."""
 
-from __future__ import annotations
-
 import copy
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Detection of added, removed and modified fields."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Field set operations and FieldsV1 round trips."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reading and refreshing kubectl's last-applied annotation."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

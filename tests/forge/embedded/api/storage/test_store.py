@@ -1,7 +1,5 @@
 """Resource versions, history and recovery from the journal."""
 
-from __future__ import annotations
-
 import contextlib
 import sqlite3
 from pathlib import Path

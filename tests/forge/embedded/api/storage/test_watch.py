@@ -1,7 +1,5 @@
 """Applying a watch's events to a list yields the current list."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

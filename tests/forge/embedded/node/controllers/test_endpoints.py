@@ -1,7 +1,5 @@
 """EndpointSlice membership and readiness."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from forge.embedded.node.controllers.endpoints import endpoints, slices

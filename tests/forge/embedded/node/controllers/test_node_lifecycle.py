@@ -1,7 +1,5 @@
 """A node with an expired Lease stops being Ready; one without a Lease is left alone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """ReplicaSet pod ownership and scale-down order."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Rollouts complete within maxSurge and maxUnavailable."""
 
-from __future__ import annotations
-
 import random
 from datetime import UTC, datetime, timedelta
 from typing import Any

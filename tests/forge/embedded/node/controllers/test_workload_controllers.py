@@ -1,7 +1,5 @@
 """The Deployment and ReplicaSet controllers, stepped against the in-process API."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

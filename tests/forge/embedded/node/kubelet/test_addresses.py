@@ -1,7 +1,5 @@
 """Round-robin allocation of unique pod addresses."""
 
-from __future__ import annotations
-
 import ipaddress
 
 import pytest

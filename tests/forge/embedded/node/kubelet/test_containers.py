@@ -1,7 +1,5 @@
 """Container restart decisions and statuses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The Node object's labels, capacity and condition order."""
 
-from __future__ import annotations
-
 from forge.embedded.node.kubelet import node_status
 
 MACHINE = node_status.read("MemTotal:  2048 kB\nMemFree: 1 kB\n", 10 * 1024 * 1024, 4, "boot", "id")

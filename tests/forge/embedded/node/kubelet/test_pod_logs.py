@@ -1,7 +1,5 @@
 """Parsing and validation of pod log options."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Scheduling predicates on the single node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

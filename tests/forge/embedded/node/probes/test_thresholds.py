@@ -1,7 +1,5 @@
 """Probe success and failure thresholds."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Volume updates are atomic and remove stale files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from tempfile import TemporaryDirectory
 

@@ -1,7 +1,5 @@
 """Container environments: references, precedence and errors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

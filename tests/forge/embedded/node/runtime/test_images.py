@@ -1,7 +1,5 @@
 """The image map: lookup, reloading and invalid files."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

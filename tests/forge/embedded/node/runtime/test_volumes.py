@@ -1,7 +1,5 @@
 """Volume contents and mount errors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Only processes identified by marker, or by PID, start time and boot ID, are killed."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Async probes respect their timeout and leave nothing running."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime as dt

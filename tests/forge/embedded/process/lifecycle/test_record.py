@@ -1,7 +1,5 @@
 """Atomic process records and recovery after a supervisor crash."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

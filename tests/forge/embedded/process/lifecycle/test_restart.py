@@ -3,8 +3,6 @@
 Back-off doubles up to a cap and resets after a stable run.
 """
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

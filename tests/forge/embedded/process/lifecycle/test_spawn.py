@@ -1,7 +1,5 @@
 """A child runs in its own session with its own environment, and dies with whoever started it."""
 
-from __future__ import annotations
-
 import os
 import select
 import subprocess

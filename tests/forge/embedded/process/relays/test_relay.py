@@ -1,7 +1,5 @@
 """The TCP relay: data, half-closes, resets and listener lifetime."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

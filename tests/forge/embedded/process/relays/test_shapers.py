@@ -1,7 +1,5 @@
 """A shaper delays, drops and throttles as declared, and relays deliver by it."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -1,7 +1,5 @@
 """The UDP relay forwards both ways and listens only while it has endpoints."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """A process inherits what it needs to run, and no secret of the caller's shell."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

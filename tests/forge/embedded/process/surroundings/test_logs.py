@@ -1,7 +1,5 @@
 """Log lines are read once and in order across rotation and write failures."""
 
-from __future__ import annotations
-
 import os
 import threading
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Mount symlinks and path rewriting."""
 
-from __future__ import annotations
-
 import os
 import stat
 import subprocess

@@ -1,7 +1,5 @@
 """The KIND driver on real nodes: creation, ownership, restarts and removal."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The kind command's configuration, environment and progress."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

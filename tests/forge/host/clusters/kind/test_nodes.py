@@ -1,7 +1,5 @@
 """Ownership and API addresses of KIND node containers."""
 
-from __future__ import annotations
-
 import pytest
 
 from forge.host.clusters.kind import nodes

@@ -1,0 +1,77 @@
+"""The base class of Forge's immutable records.
+
+`@dataclass(frozen=True)` compiles six methods when its module is imported, in about a millisecond. Forge has
+hundreds of records, and a command uses few of them. A `Frozen` class compiles its methods on first use.
+"""
+
+import annotationlib
+from dataclasses import FrozenInstanceError, dataclass, field
+from typing import TYPE_CHECKING, Any, dataclass_transform
+
+_CONSTRUCTION = ("__init__", "__replace__", "__match_args__", "__dataclass_fields__", "__dataclass_params__")
+_COMPARISON = ("__eq__", "__hash__")
+_DISPLAY = ("__repr__",)
+
+
+class _CompiledOnUse:
+    """Stands for an attribute that `dataclass` generates, until the record's own is compiled."""
+
+    def __init__(self, group: tuple[str, ...]) -> None:
+        self._group = group
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, instance: object, record: type) -> Any:
+        if record is Frozen:
+            return getattr(object, self._name)
+        compiled = _as_dataclass(record, self._group)
+        for name in self._group:
+            if name not in vars(record):
+                setattr(record, name, vars(compiled)[name])
+        return getattr(record if instance is None else instance, self._name)
+
+
+def _as_dataclass(record: type, group: tuple[str, ...]) -> type:
+    """Return a dataclass with the fields of *record* and the methods of *group*.
+
+    It is a copy, so that another thread never sees a half-built record.
+    """
+    annotations = annotationlib.get_annotations(record, format=annotationlib.Format.FORWARDREF)
+    body = {
+        name: value for name, value in vars(record).items() if name in annotations or name == "__post_init__"
+    }
+    body |= {"__annotations__": annotations, "__module__": record.__module__, "__doc__": record.__name__}
+    return dataclass(
+        type(record.__name__, (), body),
+        init=group is _CONSTRUCTION,
+        eq=group is _COMPARISON,
+        repr=group is _DISPLAY,
+        frozen=group is not _DISPLAY,
+    )
+
+
+@dataclass_transform(frozen_default=True, field_specifiers=(field,))
+class Frozen:
+    """A frozen dataclass. `replace`, `fields`, `asdict` and the options of `field` work as usual."""
+
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        if Frozen not in cls.__bases__:
+            raise TypeError(f"{cls.__name__} would inherit the compiled methods of its base")
+
+    if not TYPE_CHECKING:
+        __init__ = _CompiledOnUse(_CONSTRUCTION)
+        __replace__ = _CompiledOnUse(_CONSTRUCTION)
+        __match_args__ = _CompiledOnUse(_CONSTRUCTION)
+        __dataclass_fields__ = _CompiledOnUse(_CONSTRUCTION)
+        __dataclass_params__ = _CompiledOnUse(_CONSTRUCTION)
+        __eq__ = _CompiledOnUse(_COMPARISON)
+        __hash__ = _CompiledOnUse(_COMPARISON)
+        __repr__ = _CompiledOnUse(_DISPLAY)
+
+        def __setattr__(self, name: str, value: object) -> None:
+            raise FrozenInstanceError(f"cannot assign to field {name!r}")
+
+        def __delattr__(self, name: str) -> None:
+            raise FrozenInstanceError(f"cannot delete field {name!r}")

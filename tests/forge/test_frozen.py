@@ -1,0 +1,80 @@
+"""A `Frozen` record behaves like the frozen dataclass with the same body."""
+
+import copy
+import dataclasses
+import importlib
+import pickle
+from dataclasses import FrozenInstanceError, dataclass, field
+from pathlib import Path
+from typing import ClassVar
+
+import pytest
+
+import forge
+from forge.frozen import Frozen
+
+
+class Lazy(Frozen):
+    LIMIT: ClassVar[int] = 9
+    name: str
+    size: int = 1
+    tags: tuple[str, ...] = field(default_factory=tuple)
+    token: str = field(default="", repr=False, compare=False)
+
+    def __post_init__(self):
+        if self.size > self.LIMIT:
+            raise ValueError(self.size)
+
+
+@dataclass(frozen=True)
+class Eager:
+    LIMIT: ClassVar[int] = 9
+    name: str
+    size: int = 1
+    tags: tuple[str, ...] = field(default_factory=tuple)
+    token: str = field(default="", repr=False, compare=False)
+
+    __post_init__ = Lazy.__post_init__
+
+
+OPERATIONS = {
+    "repr": lambda kind: repr(kind("a", token="t")).removeprefix(kind.__name__),
+    "equality": lambda kind: [kind("a") == other for other in (kind("a", token="t"), kind("a", 2), "a")],
+    "hash": lambda kind: hash(kind("a", 2, token="t")),
+    "asdict": lambda kind: dataclasses.asdict(kind("a", tags=("x",))),
+    "replace": lambda kind: dataclasses.astuple(dataclasses.replace(kind("a"), size=3)),
+    "copy.replace": lambda kind: dataclasses.astuple(copy.replace(kind("a"), size=3)),
+    "pickle": lambda kind: dataclasses.astuple(pickle.loads(pickle.dumps(kind("a", 2)))),
+    "match": lambda kind: kind.__match_args__,
+}
+
+
+@pytest.mark.parametrize("operation", OPERATIONS.values(), ids=OPERATIONS)
+def test_a_record_gives_the_result_of_a_dataclass(operation):
+    assert operation(Lazy) == operation(Eager)
+
+
+def test_a_record_checks_its_values_and_cannot_be_changed():
+    with pytest.raises(ValueError, match="10"):
+        Lazy("a", 10)
+    with pytest.raises(FrozenInstanceError):
+        Lazy("a").size = 2
+
+
+def test_a_record_cannot_be_extended():
+    with pytest.raises(TypeError, match="Child"):
+        type("Child", (Lazy,), {})
+
+
+@pytest.mark.slow
+def test_every_record_of_forge_compiles():
+    """A wrong definition, such as a required field after a default, fails only on first use."""
+    root = Path(forge.__file__).parent
+    for path in root.rglob("*.py"):
+        if "(Frozen):" in path.read_text("utf-8"):
+            importlib.import_module(
+                ".".join(path.relative_to(root.parent).with_suffix("").parts).removesuffix(".__init__")
+            )
+    records = Frozen.__subclasses__()
+    assert len(records) > 400
+    assert all(dataclasses.is_dataclass(record) for record in records)
