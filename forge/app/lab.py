@@ -7,14 +7,13 @@ import json
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from forge.app.own_file import require_own_file
-from forge.app.timer_process import timer_started
-from forge.errors import ForgeError, ToolMissing, UsageError
+from forge.errors import ToolMissing, UsageError
 from forge.frozen import Frozen
 from forge.host.files import LabFiles
 from forge.plan.attachment import Attachment
@@ -289,17 +288,7 @@ class LocatedLab(Frozen):
         ):
             if not if_suspended and (state := self.store.read()) is not None:
                 require_awake(state)
-            timed = self._faults_with_old_timer()
-            with timer_started(self.config, self.state_dir, timed) if timed else nullcontext():
-                yield
-
-    def _faults_with_old_timer(self) -> list[str]:
-        """Return the timed faults of a migrated state. Their timer fails once that state has been saved."""
-        with suppress(ForgeError):  # the command reports it, if it needs the state
-            state = self.store.read()
-            if state is not None and state.is_migrated:
-                return [fault.name for fault in state.faults if fault.until is not None]
-        return []
+            yield
 
 
 def _required_attachment(state_dir: Path) -> Attachment:

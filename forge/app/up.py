@@ -57,7 +57,7 @@ def plan(
     if refused := policy.refused_changes(prepared.plan):
         keys = ", ".join(str(change.key) for change in refused)
         note(WarningNote(f"this deletes data of {keys}, so it needs `{policy.up_command} {FLAG}`"))
-    _preflight(lab, prepared, note)
+    _preflight(prepared, note)
     for warning in prepared.restarts.outdated(state.resources if state else {}, prepared.plan.actions):
         note(WarningNote(warning))
     return prepared
@@ -94,7 +94,7 @@ def _rejection(
     )
 
 
-def _preflight(lab: LocatedLab, prepared: PreparedPlan, note: Callable[[str], None]) -> None:
+def _preflight(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
     spec, adapters = prepared.desired_state.spec, prepared.factories.adapters(prepared.plan.runtime)
     for warning in preflight(spec, prepared.plan, prepared.observed, prepared.state, adapters):
         note(WarningNote(warning))
@@ -104,9 +104,7 @@ def _preflight(lab: LocatedLab, prepared: PreparedPlan, note: Callable[[str], No
     if traits_of(prepared.plan.runtime).uses_loopback:
         with IMPORT_LOCK:
             from forge.host.embedded.name_checks import network_warnings
-            from forge.host.embedded.supervisor_version import require_supported_supervisor
 
-        require_supported_supervisor(lab.state_dir)
         for warning in () if prepared.partial else network_warnings(spec):
             note(WarningNote(warning))
 
@@ -211,7 +209,7 @@ def _apply(
     deletions = _policy(prepared, request, command).admit(prepared.plan)
     if rejection := _rejection(prepared, listener.note, request, deletions):
         raise rejection
-    _preflight(prepared.lab, prepared, listener.note)
+    _preflight(prepared, listener.note)
     prepared = with_reserved_subnet(prepared, _plan_again(prepared, request))
     _before_volumes(prepared, request)
     applied, outcome = apply_plan(

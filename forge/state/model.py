@@ -58,7 +58,6 @@ class State(Frozen):
         suspension: Set from the start of a `suspend` until the lab runs again.
         test_suffix: None unless tests started the lab. Its volumes without `keep` then go at `down`, and have
             this suffix, if any, to set them apart from kept ones.
-        is_migrated: True if the state was read from a file of an earlier version.
     """
 
     owner: Owner
@@ -75,7 +74,6 @@ class State(Frozen):
     suspension: Suspension | None = None
     file: str = ""
     test_suffix: str | None = None
-    is_migrated: bool = field(default=False, compare=False)
 
     @property
     def is_stopped(self) -> bool:
@@ -185,7 +183,6 @@ def from_json(
     """
     if not isinstance(document, dict):
         raise TypeError("not a JSON object")
-    is_migrated = document.get("version") != version
     document = migrate(document, path, version, migrations)
     network = document["network"]
     operation = document["lastOperation"]
@@ -198,7 +195,6 @@ def from_json(
         root=str(document.get("root", "")),
         file=str(document.get("file", "")),
         test_suffix=str(document["testSuffix"]) if "testSuffix" in document else None,
-        is_migrated=is_migrated,
         faults=tuple(map(parse_fault, document.get("faults", ()))),
         suspension=_suspension(document["suspension"]) if "suspension" in document else None,
         allocation=_allocation(network),

@@ -48,7 +48,8 @@ def lab(docker, tmp_path):
         pytest.param("0.9.0", marks=pytest.mark.long),
         pytest.param("0.10.0", marks=pytest.mark.long),
         pytest.param("0.11.0", marks=pytest.mark.long),
-        "0.12.0",
+        pytest.param("0.12.0", marks=pytest.mark.long),
+        "0.13.0",
     ],
 )
 def test_nothing_is_replaced_and_the_volumes_keep_their_data(lab, version):

@@ -3,17 +3,13 @@
 import json
 import secrets
 import shutil
-import time
-from dataclasses import replace
 
 import pytest
 
 from forge.state.migrations import VERSION
-from forge.state.store import StateStore
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.released_forge import run_released
 from tests.forge.kit.runtime_labs import write_lab
-from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -76,17 +72,3 @@ def test_an_undo_that_recorded_no_folder_follows_a_move(forge, tmp_path):
     moved = ForkedForge(forge.folder.rename(tmp_path / "moved"), forge.env)
     moved("down")
     assert (moved.folder / "undone").exists()
-
-
-def test_a_timed_fault_ends_although_its_timer_cannot_read_the_migrated_state(forge):
-    services = [{"name": name, "command": "sleep 600", "job": False} for name in ("web", "db")]
-    write_lab(forge.folder, services=services)
-    run_released(forge, "0.12.0", "up")
-    run_released(forge, "0.12.0", "fault", "pause", "db", "--for=1h")
-    forge("fault", "stop", "web")
-
-    store = StateStore(forge.folder / ".forge")
-    state = store.read()
-    timed, lasting = state.faults
-    store.write(replace(state, faults=(replace(timed, until=time.time()), lasting)))
-    eventually(lambda: store.read().faults == (lasting,))

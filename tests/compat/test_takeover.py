@@ -14,14 +14,11 @@ import pytest
 import yaml
 from kubernetes import client, config
 
-from forge.embedded.process import wire
 from tests.forge.kit import two_clusters
-from tests.forge.kit.processes import is_gone
 from tests.forge.kit.runtime_labs import write_lab
 from tests.kind.fixtures import node_for_releases, use_test_node
 from tests.kit import release
 from tests.kit.backends import free_port
-from tests.kit.eventually import eventually
 from tests.kit.images import python_image
 
 pytestmark = pytest.mark.slow
@@ -50,9 +47,7 @@ class Checkout:
         return json.loads(self.output(*arguments, "--output", "json"))["data"]
 
     def restart_old_supervisor(self) -> None:
-        """Check that `up` refuses the supervisor, and follow its advice."""
-        error = json.loads(self.output("up", "--output", "json", code=1))["data"]
-        assert (error["code"], "`praxis-forge stop`" in error["hint"]) == ("FG0506", True)
+        """Follow the upgrade step for a lab that has run since before the last release."""
         self.forge("stop")
         self.forge("start")
 
@@ -155,7 +150,8 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
         pytest.param("0.9.0", marks=pytest.mark.long),
         pytest.param("0.10.0", marks=pytest.mark.long),
         pytest.param("0.11.0", marks=pytest.mark.long),
-        "0.12.0",
+        pytest.param("0.12.0", marks=pytest.mark.long),
+        "0.13.0",
     ],
 )
 def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(version, tmp_path) -> None:
@@ -200,7 +196,7 @@ except ConnectionError:
 
 def test_a_released_supervisor_goes_on_working_while_its_source_is_replaced(tmp_path) -> None:
     """The supervisor loads its name server on the first query, and other files whenever it starts a process."""
-    checkout = Checkout(tmp_path, "0.12.0", {"FORGE_RUNTIME": "embedded"})
+    checkout = Checkout(tmp_path, release.NEWEST, {"FORGE_RUNTIME": "embedded"})
     checkout.lab = tmp_path / "shop"
     checkout.lab.mkdir()
     port = free_port()
@@ -235,23 +231,3 @@ def test_a_released_supervisor_goes_on_working_while_its_source_is_replaced(tmp_
         assert call_db() == "served"
     finally:
         checkout.forge("down")
-
-
-@pytest.mark.parametrize("version", ["0.5.0", pytest.param("0.11.0", marks=pytest.mark.long)])
-def test_down_ends_a_supervisor_that_is_too_old(version, tmp_path) -> None:
-    checkout = Checkout(tmp_path, version, {"FORGE_RUNTIME": "embedded"})
-    checkout.lab = tmp_path / "shop"
-    checkout.lab.mkdir()
-    service = {"image": "idle:1", "network": "environment", "args": ["sleep", "600"]}
-    services = [{"name": name, **service} for name in ("web", "db")]
-    network = {"links": [{"between": ["web", "db"], "delay": "10ms"}]}
-    write_lab(checkout.lab, images=[{"name": "idle:1", "process": []}], services=services, network=network)
-    try:
-        checkout.forge("up")
-        supervisor = wire.listener_pid(wire.SupervisorPaths(checkout.lab / ".forge/runtime/.supervisor"))
-        checkout.upgrade()
-        for command in (("plan",), ("fault", "refuse", "db")):
-            assert "FG0506" in checkout.output(*command, "--output", "json", code=1)
-    finally:
-        checkout.forge("down")
-    eventually(lambda: is_gone(supervisor))

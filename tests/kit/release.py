@@ -21,6 +21,7 @@ COMMITS = {
     "0.10.0": "57fd2b1f",
     "0.11.0": "65f9947e",
     "0.12.0": "7292ca22",
+    "0.13.0": "6f94f4c3",
 }
 OLDEST, *BETWEEN, NEWEST = COMMITS
 VERSIONS = [OLDEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN), NEWEST]

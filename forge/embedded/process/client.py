@@ -31,9 +31,6 @@ _RESPONSE_S = 30.0
 
 _START_S = 60.0
 
-_FOR_ANY_DAEMON = ("list", "stop", "remove", "end")
-"""The requests that every daemon knows. They are all that `stop` and `down` need."""
-
 
 class SupervisorClient:
     """A client for the supervisor daemon that runs a lab's services and keeps its state in *folder*.
@@ -44,27 +41,6 @@ class SupervisorClient:
 
     def __init__(self, folder: Path) -> None:
         self._files = wire.SupervisorPaths(folder)
-        self._is_supported = False
-
-    def require_supported(self) -> None:
-        """Raise OperationFailed FG0506 if a daemon runs that is too old for this Forge."""
-        if self._is_supported:
-            return
-        answer = self._send({"op": "calls"})
-        if answer is None:
-            return
-        if "error" in answer and answer["error"]["code"] != "FG0506":
-            raise wire.decode_error(answer["error"])
-        # All daemons speak the same protocol, so that `stop` can end them. Only their reports differ.
-        if "reads" not in answer.get("ok", ()):
-            raise OperationFailed(
-                "FG0506",
-                "this lab's supervisor is too old",
-                why="a Forge before 0.12.0 started it",
-                hint="run `praxis-forge stop`, and then `praxis-forge start`; the lab keeps its data",
-                changed=False,
-            )
-        self._is_supported = True
 
     def statuses(self) -> list[ProcessStatus]:
         """List all processes, reading the on-disk records if no daemon is running."""
@@ -249,8 +225,6 @@ class SupervisorClient:
         Returns None if no daemon is listening, or it closes the connection without responding. Raises
         OperationFailed on a timeout, and the daemon's own error if the request fails.
         """
-        if request["op"] not in _FOR_ANY_DAEMON:
-            self.require_supported()
         raw = self._send(request, wait_s)
         if raw is not None and "error" in raw:
             raise wire.decode_error(raw["error"])

@@ -71,11 +71,7 @@ class EmbeddedLinks:
             raise OperationFailed(
                 "FG0827", f"cannot write {self._supervisor.links}", why=str(error)
             ) from error
-        try:
-            self._client.links(reload=True)
-        except OperationFailed as error:
-            if error.code != "FG0506":  # `down` removes the links of a supervisor that is too old as well
-                raise
+        self._client.links(reload=True)
 
     def drift(self, wanted: Topology) -> Mapping[frozenset[Key], str]:
         found = self._service_drift(wanted)
