@@ -15,7 +15,7 @@ from forge.frozen import Frozen
 from forge.plan.captures import records_with_moves
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.values import Key, Observed, Phase
-from forge.spec.redaction.plain import may_name_secret
+from forge.spec.redaction.names import may_name_secret
 from forge.state.model import State
 
 

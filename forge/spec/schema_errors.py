@@ -13,8 +13,8 @@ from pydantic_core import ErrorDetails
 from forge.frozen import Frozen
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, display_key, kind_of
 from forge.spec.problems import Problem
+from forge.spec.redaction.names import may_name_secret
 from forge.spec.redaction.spans import doubtful_parts, holds_secrets
-from forge.spec.redaction.values import is_secret_name
 from forge.spec.schema_lookup import description_at, keys_at, step_types
 from forge.spec.source import Source
 from forge.spec.suggestions import did_you_mean, nearest
@@ -135,7 +135,7 @@ def _unknown_key(path: Path, root: Node) -> SchemaViolation:
     meant = same or nearest(key, known)
     # An unknown key in upper case, or with a name like that of a secret, is probably a variable that has
     # slipped out of `env`. Its value is masked in the excerpt.
-    is_variable = key.isupper() or is_secret_name(key)
+    is_variable = key.isupper() or may_name_secret(key)
     hides = (path,) if is_variable or _may_be_secret(meant, path, root) else ()
     return SchemaViolation(
         "FG0103", f'unknown key "{display_key(key)}"', path, help_, on_key=True, unknown=True, hides=hides

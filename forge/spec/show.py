@@ -11,7 +11,8 @@ from forge.spec.load import Loaded
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import plain
 from forge.spec.parser.scalars import resolve
-from forge.spec.redaction.values import is_secret_name, without_secrets
+from forge.spec.redaction.names import may_name_secret
+from forge.spec.redaction.values import without_secrets
 from forge.spec.rules.mounts import CERTIFICATE_FOLDER
 
 
@@ -89,7 +90,7 @@ def _hidden_inputs(loaded: Loaded) -> dict[str, str]:
     text, unless they are secret.
     """
     marked = {entry.name for entry in loaded.environment.spec.inputs if entry.secret}
-    marked.update(filter(is_secret_name, loaded.compose_variables))
+    marked.update(filter(may_name_secret, loaded.compose_variables))
     return {v: name for name, v in loaded.private_inputs.items() if len(v) >= (1 if name in marked else 6)}
 
 

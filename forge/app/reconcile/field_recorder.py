@@ -15,7 +15,8 @@ from forge.spec.fields import SpecModel
 from forge.spec.load import Loaded
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
-from forge.spec.redaction.plain import is_plain_command, is_plain_setting, may_name_secret
+from forge.spec.redaction.names import may_name_secret
+from forge.spec.redaction.plain import is_plain_command, is_plain_setting
 from forge.spec.redaction.values import without_secrets
 
 _NOT_IN_FINGERPRINT = {

@@ -9,6 +9,7 @@ from contextlib import suppress
 from forge.frozen import Frozen
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Key, Verb
+from forge.spec.redaction.names import CERTAIN_ENDING
 from forge.spec.redaction.plain import doubtful_arguments, is_plain_setting
 from forge.spec.redaction.values import MASK, without_secrets
 
@@ -21,7 +22,7 @@ _BOOKKEEPING = (
     "app.kubernetes.io/managed-by",
     "kubectl.kubernetes.io/last-applied-configuration",
 )
-_CREDENTIAL = re.compile(r"PRIVATE KEY|(passw\w+|token|secret|api[-_]?key)[\"']?\s*[:=]", re.IGNORECASE)
+_CREDENTIAL = re.compile(rf"PRIVATE KEY|{CERTAIN_ENDING}s?[\"']?\s*[:=]", re.IGNORECASE)
 _VARIABLE = re.compile(r"[cC]ontainers\[[^]]+\]\.env\[([A-Za-z_][^]]*)\]\.value$")
 _ARGUMENT = re.compile(r"(.*\.(?:args|command))\[([0-9]+)\]")
 _SHORTEST_SUBSTRING = 4

@@ -17,7 +17,7 @@ from forge.spec.compose.sources import outline
 from forge.spec.files import Files
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span
 from forge.spec.problems import ConfigErrors, Problem
-from forge.spec.redaction.values import is_secret_name
+from forge.spec.redaction.names import is_secret_name
 from forge.spec.source import Document, file_name
 
 _COMPOSE_KEYS = {

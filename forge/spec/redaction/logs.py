@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import accumulate
 
+from forge.spec.redaction.names import CERTAIN_ENDING
 from forge.spec.redaction.private_keys import Span, private_keys_in
 from forge.spec.redaction.values import MASK
 
@@ -25,8 +26,9 @@ A log may wrap or truncate a long encoded secret, so a search for the whole woul
 """
 _CREDENTIALS = (
     re.compile(
-        r"""(?:(?:password|passwd|passphrase|token|secret|api[-_]?key)(?:=|\\?["']:[ ]?\\?["'])["']?"""
-        r"""|(?:api-key|password):[ ]|\bBearer[ ]+"""
+        rf"""(?:{CERTAIN_ENDING}(?:=|\\?["']:[ ]?\\?["'])["']?"""
+        # A name after a slash is a resource's key, as in "secret/db-password: not created yet".
+        r"""|(?<![\w./-])[\w.-]{0,64}?(?:api-key|password):[ ]|\bBearer[ ]+"""
         r"""|\b(?!(?-i:basic[ ][a-z]+[ ]))Basic[ ]+"""  # but not prose, such as "no basic auth credentials"
         r""")([^\s&;"'\\]+)""",
         re.IGNORECASE,

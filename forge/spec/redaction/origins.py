@@ -6,21 +6,19 @@ unless it equals a public input or the name of a resource.
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from forge.spec.redaction.logs import LogRedactor, credentials_in
-from forge.spec.redaction.values import MASK, is_secret_name, without_secrets
+from forge.spec.redaction.names import Secrecy, is_secret_name, may_name_secret
+from forge.spec.redaction.values import MASK, without_secrets
 
 if TYPE_CHECKING:
     from forge.spec.load import Loaded
 
 _SHORT = 6
 """The length below which a value that only might be secret is masked just where no letter adjoins it."""
-_SECRET_NAME = re.compile(
-    r"(.*[-_.])?(pw|pwd|pass|key|salt|pin|auth)|.*(passw|token|secret).*", re.IGNORECASE
-)
 _SETTING_NAME = re.compile(
     r"(.*_)?(LOG|LEVEL|MODE|ENV|FORMAT|HOST|PORT|REGION|ZONE|LANG|TZ|USER|DB|DATABASE|NAME|VERSION|TAG)",
     re.IGNORECASE,
@@ -29,8 +27,6 @@ _SETTING_VALUE = re.compile(r"[\w./-]+")
 _PORT_NAME = re.compile(r"(.*_|PG)?PORT", re.IGNORECASE)
 _PORT_NUMBER = re.compile(r"[0-9]{1,5}")
 _THIS_MACHINE = ("localhost", "127.0.0.1", "::1", "0.0.0.0")  # noqa: S104 - compared, not bound
-_REFERENCES = ("FILE", "PATH", "DIR", "NAME", "NAMESPACE")
-"""The endings of variable names, such as `_FILE`, whose value only says where a secret is."""
 _URL_DELIMITER = re.compile(r"[@:/?#&%]")
 _PROPERTY = re.compile(r"cluster\.properties\.([\w-]+)")
 
@@ -44,12 +40,14 @@ class KnownValues:
         unclassified: The values that might be secret. They are masked unless they are in `public` or `names`.
         public: The values of the inputs with `secret: false`.
         names: The names of the lab and of its clusters, services and images, which every output shows.
+        inputs: The values of the inputs without `secret: false`. They are in `secret` or `unclassified` too.
     """
 
     secret: set[bytes] = field(default_factory=set)
     unclassified: set[str] = field(default_factory=set)
     public: set[str] = field(default_factory=set)
     names: set[str] = field(default_factory=set)
+    inputs: set[str] = field(default_factory=set)
 
     def add(self, name: str, value: str) -> None:
         """Record a variable's value, so that it is masked in output.
@@ -69,7 +67,7 @@ class KnownValues:
         password. A value that is declared public is skipped, and so is a part with a `{{ }}` template.
         """
         if value not in self.public:
-            parts = _with_pieces(value) if _is_secret(name) and not name.upper().endswith(_REFERENCES) else []
+            parts = _with_pieces(value) if is_secret_name(name) else []
             parts += (form for part in credentials_in(value) for form in (part, unquote(part)))
             self.secret.update(_encode(part) for part in parts if "{{" not in part)
 
@@ -82,7 +80,9 @@ class KnownValues:
         return secrets if only_secret else secrets | (self.unclassified - self.public - self.names)
 
     def has_secret(self, text: str) -> bool:
-        return self.redactor(only_secret=True).text(text, patterns=False) != text
+        """Whether the text holds a secret or a private input, and so must stay out of the state."""
+        private = replace(self, unclassified=self.unclassified & self.inputs)
+        return private.redactor().text(text, patterns=False) != text
 
     def redactor(self, *, only_secret: bool = False) -> LogRedactor:
         doubtful = set() if only_secret else self.unclassified - self.public - self.names
@@ -94,7 +94,9 @@ def _known_inputs(loaded: Loaded) -> KnownValues:
     """Classify the `${env:NAME}` inputs and Compose variables in use as secret, public or unclassified."""
     spec = loaded.environment.spec
     private, marked = loaded.private_inputs, {entry.name for entry in spec.inputs if entry.secret}
-    known = KnownValues(public=set(loaded.inputs.values()) - set(private.values()))
+    known = KnownValues(
+        public=set(loaded.inputs.values()) - set(private.values()), inputs=set(private.values())
+    )
     known.names = {
         loaded.environment.metadata.name,
         *spec.stacks,
@@ -118,14 +120,23 @@ def known_values(loaded: Loaded) -> KnownValues:
     known, spec = _known_inputs(loaded), loaded.environment.spec
     mounted = tuple(volume.target for service in spec.services for volume in service.volumes)
     whole = loaded.environment.model_dump(by_alias=True, mode="json", exclude={"spec": {"inputs"}})
-    for name, value, is_masked in _strings("", whole, without_secrets(whole)):
+    printed: set[str] = set()
+    masked_properties: set[str] = set()
+    for name, value, is_masked in _strings("", whole, without_secrets(whole, hides=Secrecy.CERTAIN)):
+        flag, _, flag_value = value.partition("=")
+        if not is_masked and not may_name_secret(flag) and not may_name_secret(name):
+            printed.add(flag_value if flag.startswith("--") else value)
         known.add_credentials("", value)
         is_setting = is_harmless_setting(name, value)
-        if is_masked and (_is_secret(name) or not (is_setting or value.startswith(mounted))):
+        if is_masked and (is_secret_name(name) or not (is_setting or value.startswith(mounted))):
             known.add(name, value)
             for key in _PROPERTY.findall(value):
                 for cluster in spec.clusters:
                     known.add(name, str(cluster.properties.get(key, "")))
+                    masked_properties.add(str(cluster.properties.get(key, "")))
+    # `config show` prints these values in another field, as a gateway's name in its arguments.
+    printed -= masked_properties
+    known.unclassified -= {value for value in printed if not any(one in value for one in known.inputs if one)}
     return known
 
 
@@ -147,7 +158,7 @@ def _strings(key: str, value: object, shown: object) -> Iterator[tuple[str, str,
         for pair in zip(value, shown, strict=True):
             yield from _strings(key, *pair)
     else:
-        yield key, str(value), shown == MASK or (_is_secret(key) and "{{" in str(value))
+        yield key, str(value), shown == MASK or (is_secret_name(key) and "{{" in str(value))
 
 
 def _with_pieces(secret: str) -> list[str]:
@@ -157,10 +168,6 @@ def _with_pieces(secret: str) -> list[str]:
     """
     is_password = "://" not in secret and "\n" not in secret and "{{" not in secret
     return [secret, *_URL_DELIMITER.split(secret)] if is_password else [secret]
-
-
-def _is_secret(name: str) -> bool:
-    return is_secret_name(name) or bool(_SECRET_NAME.fullmatch(name))
 
 
 def _encode(value: str) -> bytes:

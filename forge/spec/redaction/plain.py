@@ -7,20 +7,11 @@ No list of names knows every secret, so the value must look harmless too: a shor
 import re
 from collections.abc import Sequence
 
-from forge.spec.redaction.values import doubtful_words, is_secret_name
+from forge.spec.redaction.names import may_name_secret
+from forge.spec.redaction.values import doubtful_words
 
 _PLAIN = re.compile(r"|[A-Za-z][a-z]{0,15}|[A-Z]{1,5}|-?[0-9]{1,5}(\.[0-9]{1,3})?")
 _FLAG = re.compile(r"-[A-Za-z]|--[a-z][a-z-]{0,31}")
-_HINTS_AT_SECRET = re.compile(
-    r"pass|pwd|secret|token|credential|cookie|webhook|auth|key|salt|seed|pepper|licen[cs]e|signature"
-    r"|(?<![a-z])(pw|pin|psk|otp|dsn|code)(?![a-z])",
-    re.IGNORECASE,
-)
-
-
-def may_name_secret(name: str) -> bool:
-    """Whether anything in a name hints at a secret. This is stricter than `is_secret_name`."""
-    return is_secret_name(name) or bool(_HINTS_AT_SECRET.search(name))
 
 
 def is_plain_setting(name: str, text: str) -> bool:

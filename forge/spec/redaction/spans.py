@@ -4,11 +4,14 @@ These are values under keys that commonly hold secrets, values under unknown key
 those), and keys that look like misplaced values.
 """
 
+import re
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
+from forge.spec.expression import ROOTS
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span, display_key
-from forge.spec.redaction.plain import doubtful_arguments, is_plain_setting, may_name_secret
+from forge.spec.redaction.names import may_name_secret
+from forge.spec.redaction.plain import doubtful_arguments, is_plain_setting
 
 SECRET_KEYS = frozenset(
     {"values", "properties", "secrets", "inputs", "kindConfig", "lists", "files", "labels"}
@@ -24,7 +27,7 @@ A collection nested under such a key is a mistake, and is masked entirely.
 COMMAND_KEYS = frozenset({"args", "command", "entrypoint", "unless", "undo", "process"})
 """The forge.yaml keys that hold a command. Error excerpts mask the arguments that may be secrets."""
 
-
+_REFERENCE = re.compile(rf"\$\{{env:\w+\}}|\{{\{{ *(?:{'|'.join(ROOTS)})(?:[.\[][\w.\[\]-]+)? *\}}\}}")
 _WITH_PLAIN_VALUES = ("env", "values", "properties", "labels", "kindConfig")
 """The masked fields in which a plain word or number stays visible, so that an error shows what is wrong."""
 
@@ -49,6 +52,17 @@ def _is_plain_literal(node: ScalarNode, path: Path) -> bool:
     is_named = isinstance(path[-1], str) and path[-1] not in _WITH_PLAIN_VALUES
     is_literal = bool(node.text) and node.written is None
     return is_named and is_literal and is_plain_setting(str(path[-1]), node.text)
+
+
+def _is_no_secret(node: ScalarNode, path: Path) -> bool:
+    """Whether a scalar only refers to a value, or is a field of an input other than its default."""
+    if _REFERENCE.fullmatch(node.written or node.text):
+        return True
+    if path[:2] != ("spec", "inputs") or len(path) != 4:
+        return False
+    if path[3] == "name":  # NAME=value would be a misplaced secret
+        return node.text.isidentifier()
+    return path[3] in ("type", "description") or isinstance(node.value, bool)
 
 
 def secret_spans(root: Node, hides: Collection[Path] = (), file: str = "") -> dict[int, list[Span]]:
@@ -87,7 +101,11 @@ class _SpanFinder:
         elif isinstance(node, ListNode):
             for index, item in enumerate(node.items):
                 self._visit_inner(item, (*path, index), secret=secret, flat=flat)
-        elif secret and not (self._may_show(path) and _is_plain_literal(node, path)):
+        elif (
+            secret
+            and not _is_no_secret(node, path)
+            and not (self._may_show(path) and _is_plain_literal(node, path))
+        ):
             self._hide(node.span)
 
     def _may_show(self, path: Path) -> bool:

@@ -72,7 +72,7 @@ def test_a_secrets_name_masks_its_value_wherever_it_stands(name):
 
 
 @pytest.mark.parametrize(
-    "name", ["key", "secretName", "existingSecretKey", "topologyKey", "publicKey", "bypass", "tokenizer"]
+    "name", ["secretName", "existingSecretKey", "topologyKey", "publicKey", "bypass", "tokenizer"]
 )
 def test_a_name_that_only_resembles_one_does_not(name):
     assert without_secrets({"values": {name: "walnut"}}) == {"values": {name: "walnut"}}

@@ -1,0 +1,83 @@
+"""Decide whether a name, such as DB_PASSWORD, suggests a secret value.
+
+One table of words serves `config show`, plans, errors, log bundles and logs. A value under a certain or a
+possible name is hidden. Only certain names are searched for in logs, where the others would mask too much.
+"""
+
+import re
+from enum import IntEnum
+from functools import lru_cache
+
+
+class Secrecy(IntEnum):
+    """How likely the value under a name is a secret."""
+
+    NONE = 0
+    POSSIBLE = 1
+    CERTAIN = 2
+
+
+_KEY_KINDS = ("api", "private", "secret", "access", "signing", "encryption", "master", "license", "auth")
+_WORDS = {
+    **dict.fromkeys(("password", "passwd", "passphrase", "secret", "token", "credential"), Secrecy.CERTAIN),
+    **dict.fromkeys(("requirepass", "masterauth", "cookie", "webhookurl", "pepper"), Secrecy.CERTAIN),
+    **dict.fromkeys((f"{kind}key" for kind in _KEY_KINDS), Secrecy.CERTAIN),
+    **dict.fromkeys(("pass", "pwd", "pw", "pin", "psk", "dsn", "salt"), Secrecy.CERTAIN),
+    **dict.fromkeys(("key", "auth", "webhook", "seed", "license", "licence", "signature"), Secrecy.POSSIBLE),
+    **dict.fromkeys(("otp", "code"), Secrecy.POSSIBLE),
+}
+_AMBIGUOUS = frozenset({"pass", "pwd", "salt"})
+"""Words that are certain only at the end of a name. Elsewhere, as in `pass_rate`, they are possible."""
+_TOO_SHORT = frozenset({"pw", "pin", "psk", "dsn", "otp", "code"})
+"""Words that count only as a whole word of a name, because `ping` and `encoder` contain them."""
+_LOOKALIKES = re.compile(
+    r"bypass|passive|passthrough|tokenizer|keycloak|keyword|author(?!iz)"
+    r"|(?:public|pub|topology|label|partition|sort|cache|routing)keys?"
+)
+_REFERENCES = frozenset({"name", "names", "namespace", "ref", "type"})
+"""A name with such an ending, as `secretName`, holds the name of a Secret."""
+_LOCATIONS = frozenset({"file", "path", "dir"})
+_NAME_PART = re.compile(r"[A-Z]?[a-z0-9]+|[A-Z0-9]+(?![a-z])")
+
+
+@lru_cache(maxsize=4096)
+def secrecy_of(name: str) -> Secrecy:
+    """Return how likely the value under a key, variable or flag is a secret."""
+    parts = [part.lower() for part in _NAME_PART.findall(name)]
+    # In Helm charts, `existingSecret` and `existingSecretKey` name a Secret and one of its keys.
+    if not parts or parts[0] == "existing" or parts[-1] in _REFERENCES:
+        return Secrecy.NONE
+    joined = _LOOKALIKES.sub(" ", "".join(parts))
+    found = max(_secrecy_by(word, parts, joined) for word in _WORDS)
+    # `key` and `auth` alone are common in charts. With a qualifier, or as a variable, they hold the secret.
+    if found and parts[-1] in ("key", "auth") and (len(parts) > 1 or name.isupper()):
+        return Secrecy.CERTAIN
+    return min(found, Secrecy.POSSIBLE) if parts[-1] in _LOCATIONS else found
+
+
+def _secrecy_by(word: str, parts: list[str], joined: str) -> Secrecy:
+    if word not in (parts if word in _TOO_SHORT else joined):
+        return Secrecy.NONE
+    if (word in _AMBIGUOUS or word in _TOO_SHORT) and word != parts[-1]:
+        return Secrecy.POSSIBLE
+    return _WORDS[word]
+
+
+def is_secret_name(name: str) -> bool:
+    return secrecy_of(name) is Secrecy.CERTAIN
+
+
+def may_name_secret(name: str) -> bool:
+    return secrecy_of(name) is not Secrecy.NONE
+
+
+def _ending(word: str) -> str:
+    if word in _AMBIGUOUS or word in _TOO_SHORT:
+        return rf"(?<=[-_.]){word}"
+    return re.sub(r"(key|url)$", r"[-_]?\1", word)
+
+
+CERTAIN_ENDING = "(?:{})".format(
+    "|".join(_ending(word) for word, secrecy in _WORDS.items() if secrecy is Secrecy.CERTAIN)
+)
+"""A regular expression for the end of a certain name, to search for in text without regard to case."""
