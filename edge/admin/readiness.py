@@ -95,12 +95,14 @@ def not_ready_reasons(
     draining: bool,
     certificates_valid: bool,
     secrets_present: bool,
+    has_read_store: bool,
 ) -> tuple[NotReady, ...]:
     """Return the distinct reasons for not being ready, in the status contract's order."""
     found = {NotReady.NO_LISTENER} if not listening else set()
     found |= {NotReady.DRAINING} if draining else set()
     found |= {NotReady.TLS_MISSING} if not certificates_valid else set()
     found |= {NotReady.AUTH_MISSING} if not secrets_present else set()
+    found |= {NotReady.STORE_UNREAD} if not has_read_store else set()
     for each in route_states:
         found |= set(_route_reasons(each))
     return tuple(reason for reason in NotReady if reason in found)
@@ -142,12 +144,10 @@ class Readiness:
             draining=self.server.draining,
             certificates_valid=self.certificates.is_valid(now),
             secrets_present=not self.missing_secrets
-            # Waiting for the store is reported as missing secrets, because an older operator rejects a status
-            # with a reason that it does not know.
-            and not self.server.lacks_shared_state()
             and all(
                 auth.has_keys() or auth.options.allow_api_keys for auth in jwt_filters(self.server.config)
             ),
+            has_read_store=not self.server.lacks_shared_state(),
         )
 
     def log_changes(self) -> None:

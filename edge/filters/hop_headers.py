@@ -15,13 +15,6 @@ from edge.config.headers import API_HEADERS
 ROUTING_PREFIX: Final = b"x-ai-routing-"
 KEEP: Final = b"x-ai-routing-keep"
 """The header that marks a request to a paid API, and lists the headers that the edge sets or keeps."""
-FORMER_CANDIDATE: Final = b"x-ai-routing-former-candidate"
-"""The request header that gives a provider gateway a paid API's ID under its `former_cluster`.
-
-Hand-written routes in the provider gateway's configuration may still use that ID.
-"""
-OWN_SERVER: Final = b"x-ai-routing-own-server"
-"""The header that tells a provider gateway of 0.12.0 to use the site's own server, and never a paid API."""
 NAME_BACKEND: Final = b"x-ai-routing-name-backend"
 """The header that asks a provider gateway to name its backend in the response header BACKEND."""
 BACKEND: Final = b"x-ai-provider-backend"

@@ -1,7 +1,7 @@
 """Keep each process's reservations in the usage file, where the other processes count them.
 
-A process replaces all its rows at once. Reservations for tenants and accounts have a table of their own, so
-that 0.5.0, which knows only upstreams, can share the file.
+A process replaces all its rows at once. `reservations` has those for upstreams, and `payer_reservations`
+those for tenants and accounts.
 
 Call these functions within a transaction. They block.
 """

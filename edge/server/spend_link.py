@@ -1,11 +1,12 @@
 """Exchange one month's spend records (shares) and reservations with the Redis or Valkey store.
 
-A month has three keys, which start with `PREFIX:spend:MONTH:`.
+A month has four keys, which start with `PREFIX:spend:MONTH:`.
 
 - `shares`: a hash of the shares that `edge.money.shares` explains, and of each session's latest exchange
   number.
 - `changes`: a sorted set of the shares' names in the order of their last change, so that a reader can resume.
 - `reserved`: a hash of each process's reservations and claims. They expire by the store's clock.
+- `queued`: the same for the places of its requests that wait under a cap.
 
 The hash `PREFIX:spend:files` has the time at which each usage file was last seen. They share what is left of
 a limit while the store is down.
@@ -32,10 +33,11 @@ _PAGE: Final = 1000
 LEASE_S: Final = 15
 _KEEP_S: Final = 35 * 86_400
 
-# ARGV: session, last answered exchange, cursor, process, its reservations, a share on each line, its file.
+# ARGV: session, last answered exchange, cursor, process, its reservations, a share on each line, its file,
+# its places in queues.
 # A share is [item, writer, version, amount], and its name is [item, writer].
 _SCRIPT: Final = f"""
-local shares, changes, reserved = KEYS[1], KEYS[2], KEYS[3]
+local shares, changes, reserved, queued, seen_at = unpack(KEYS)
 if redis.call('EXISTS', shares, changes) < 2 then
   redis.call('DEL', shares, changes)
   redis.call('ZADD', changes, 0, '')
@@ -60,28 +62,32 @@ for share in string.gmatch(ARGV[6], '[^\\n]+') do
     if #news < {_PAGE} then cursor = change end
   end
 end
-local now, others = tonumber(redis.call('TIME')[1]), {{}}
-local leases = redis.call('HGETALL', reserved)
-for i = 1, #leases, 2 do
-  local renewed, held = string.match(leases[i + 1], '^(%d+) (.*)')
-  if leases[i] == ARGV[4] or math.abs(now - (renewed or 0)) > {LEASE_S} then
-    redis.call('HDEL', reserved, leases[i])
-  else
-    others[leases[i]] = held
+local now = tonumber(redis.call('TIME')[1])
+local function renew(key, own)
+  local others, leases = {{}}, redis.call('HGETALL', key)
+  for i = 1, #leases, 2 do
+    local renewed, held = string.match(leases[i + 1], '^(%d+) (.*)')
+    if leases[i] == ARGV[4] or math.abs(now - (renewed or 0)) > {LEASE_S} then
+      redis.call('HDEL', key, leases[i])
+    else
+      others[leases[i]] = held
+    end
   end
+  if own ~= '' then redis.call('HSET', key, ARGV[4], now .. ' ' .. own) end
+  return others
 end
-if ARGV[5] ~= '' then redis.call('HSET', reserved, ARGV[4], now .. ' ' .. ARGV[5]) end
-if ARGV[7] ~= '' then redis.call('HSET', KEYS[4], ARGV[7], now) end
-local seen, files = redis.call('HGETALL', KEYS[4]), 0
+local others, places = renew(reserved, ARGV[5]), renew(queued, ARGV[8])
+if ARGV[7] ~= '' then redis.call('HSET', seen_at, ARGV[7], now) end
+local seen, files = redis.call('HGETALL', seen_at), 0
 for i = 1, #seen, 2 do
   if math.abs(now - (tonumber(seen[i + 1]) or 0)) > {LEASE_S} then
-    redis.call('HDEL', KEYS[4], seen[i])
+    redis.call('HDEL', seen_at, seen[i])
   else
     files = files + 1
   end
 end
 for _, key in ipairs(KEYS) do redis.call('EXPIRE', key, {_KEEP_S}) end
-return cjson.encode({{cursor, news, others, files}})
+return cjson.encode({{cursor, news, others, places, files}})
 """
 
 _Held = list[tuple[Item, NonNegativeFloat, NonNegativeFloat]]
@@ -93,9 +99,9 @@ charged.
 _RUNNING_AND_CLAIMED: Final = TypeAdapter(tuple[_Held, _Held])
 _SHARE: Final = TypeAdapter(Share)
 _BREAKDOWN: Final = TypeAdapter(Breakdown)
-# A request's place in a queue is sent as an item of this kind, whose name has the real item and the time of
-# arrival. A gateway of 0.7.0 on the same store takes it for an unknown tenant's item, whereas it would refuse
-# an extra field.
+_QUEUED: Final = TypeAdapter(_Held)  # the last number is the time of arrival
+# A gateway of 0.13.0 sends a place in a queue among its reservations, as an item of this kind. The item's
+# name has the real item and the time of arrival.
 _WAITING: Final = "waiting"
 _PLACE: Final = TypeAdapter(tuple[Item, NonNegativeFloat])
 
@@ -123,7 +129,9 @@ class SpendLink:
         self.files = 0
         self._file_id = file_id
         self._connection = StoreConnection(plan.settings)
-        self._keys = [plan.key(f"spend:{month}:{name}") for name in ("shares", "changes", "reserved")]
+        self._keys = [
+            plan.key(f"spend:{month}:{name}") for name in ("shares", "changes", "reserved", "queued")
+        ]
         self._keys.append(plan.key("spend:files"))
         self._session = secrets.token_hex(8)
         self._exchanges = 0
@@ -158,9 +166,11 @@ class SpendLink:
         *held* are this process's granted reservations, and *claimed* those that its waiting requests ask for.
         Raises StoreFailure.
         """
-        text = json.dumps([_totals(held), _totals(claimed)]) if held or claimed else ""
+        running = [each for each in held if not each.since]
+        text = json.dumps([_totals(running), _totals(claimed)]) if running or claimed else ""
+        places = [(item_of(one.scope, one.day), one.reserved_usd, one.since) for one in held if one.since]
         try:
-            while await self._exchange_page(text):
+            while await self._exchange_page(text, json.dumps(places) if places else ""):
                 pass
         except ValueError:
             raise StoreFailure("protocol") from None
@@ -169,17 +179,17 @@ class SpendLink:
         self.others = {}
         await self._connection.close()
 
-    async def _exchange_page(self, held: str) -> bool:
+    async def _exchange_page(self, held: str, queued: str) -> bool:
         """Send and fetch up to 1,000 spend records in one store call; return whether another is needed.
 
-        *held* is the JSON of this process's reservations and claims, which replaces its entry in the store.
+        *held* and *queued* are the JSON that replaces this process's entries in those hashes of the store.
         Raises StoreFailure, or ValueError for a malformed reply.
         """
         command: list[bytes | str | int] = ["EVAL", _SCRIPT, len(self._keys), *self._keys]
         command += self._session, self._exchanges, self._cursor, self._process, held
         page = list(islice(self._unsent.items(), _PAGE))
         command.append("\n".join([json.dumps(share) for _, share in page]))
-        command.append(self._file_id)
+        command += self._file_id, queued
         (reply,) = await self._connection.execute([command])
         if reply is None:
             raise StoreFailure("write_refused", self._connection.refusal)
@@ -193,7 +203,7 @@ class SpendLink:
             self.needs_all = True
             self._is_refill = True
             return True
-        cursor, news, others, self.files = answer
+        cursor, news, others, places, self.files = answer
         self._exchanges += 1
         self._cursor = int(cursor)
         for name, _ in page:
@@ -209,6 +219,10 @@ class SpendLink:
             running, claimed = _RUNNING_AND_CLAIMED.validate_json(text)
             self.has_rival |= bool(claimed)
             self.others[int(process)] = [_reservation(*each) for each in running + claimed]
+        for process, text in dict(places).items():
+            for item, usd, since in _QUEUED.validate_json(text):
+                place = Reservation(item.day, item.scope, usd, 0.0, since)
+                self.others.setdefault(int(process), []).append(place)
         return bool(self._unsent) or len(news) == _PAGE
 
 
@@ -223,8 +237,6 @@ def _totals(reservations: Sequence[Reservation]) -> _Held:
     totals: dict[Item, tuple[float, float]] = {}
     for each in reservations:
         item = item_of(each.scope, each.day)
-        if each.since:
-            item = Item(_WAITING, json.dumps([item, each.since]), "", each.day)
         reserved_usd, charged_usd = totals.get(item, (0.0, 0.0))
         totals[item] = (reserved_usd + each.reserved_usd, charged_usd + each.charged_usd)
     return [(item, *amounts) for item, amounts in totals.items()]

@@ -36,6 +36,7 @@ class NotReady(StrEnum):
     NO_COVERAGE = "no_coverage"
     TLS_MISSING = "tls_missing"
     AUTH_MISSING = "auth_missing"
+    STORE_UNREAD = "store_unread"
     DRAINING = "draining"
 
 
@@ -166,28 +167,27 @@ class LimitReport(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         unpriced: The models that tenants can use without a price.
         idle_caps: A message for each spending cap that matches no route, and so never applies.
-        caps: The gateway's own caps on upstreams; None from a gateway of 0.12.0.
+        caps: The gateway's own caps on upstreams.
     """
 
     unpriced: tuple[str, ...] = ()
     idle_caps: tuple[str, ...] = ()
-    caps: tuple[EdgeCap, ...] | None = None
+    caps: tuple[EdgeCap, ...] = ()
 
 
 def merge_limits(reports: Sequence[LimitReport]) -> LimitReport:
     """Combine the spending limit reports of several listeners, workers or replicas into one report."""
     unpriced: set[str] = set()
     idle_caps: set[str] = set()
-    caps: set[EdgeCap] | None = None
+    caps: set[EdgeCap] = set()
     for report in reports:
         unpriced.update(report.unpriced)
         idle_caps.update(report.idle_caps)
-        if report.caps is not None:
-            caps = {*(caps or ()), *report.caps}
+        caps.update(report.caps)
     return LimitReport(
         unpriced=tuple(sorted(unpriced)[:_MAX_LIMIT_ENTRIES]),
         idle_caps=tuple(sorted(idle_caps)[:_MAX_LIMIT_ENTRIES]),
-        caps=None if caps is None else tuple(sorted(caps)),
+        caps=tuple(sorted(caps)),
     )
 
 

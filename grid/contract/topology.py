@@ -20,12 +20,6 @@ TOPOLOGY_V1ALPHA1: Final = "topology.grid.praxis.fast/v1alpha1"
 MAX_BYTES: Final = 1 << 20  # the size limit of a ConfigMap
 _MAX_WRITTEN_BYTES = MAX_BYTES - 1024  # leaves room for the key
 
-SHARED_ROUTE: Final = "shared:"
-"""The prefix of a route to a paid API that operators of 0.12.0 write while the site's own server is unusable.
-
-The own server's id follows it. If that server is absent, its id without the prefix leads to the API too.
-"""
-
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _HOST = rf"{_LABEL}(?:\.{_LABEL})*"
 # Safe as a path segment, because it cannot be `.` or begin with `..`.
@@ -79,7 +73,7 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
         `ends_requests`, because operators of 0.11.0 write it unasked.
     ends_requests: True if the gateway ends the requests that wait at a backend which has stopped answering.
     prices: the prices that the providers behind it declare, for each model by name.
-    spending: the caps that a provider gateway enforces at this backend. Gateways of 0.12.0 ignore it.
+    spending: the caps that a provider gateway enforces at this backend.
     """
 
     name: Name

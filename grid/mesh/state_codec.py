@@ -12,7 +12,6 @@ from typing import Annotated
 
 import msgspec
 
-from grid.contract.names import GROUP
 from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT, is_identifier
 from grid.contract.spending import OTHER_MODELS, Prices
 from grid.mesh.lanes import MAX_RECORD
@@ -38,10 +37,6 @@ _Measure = Annotated[float, msgspec.Meta(ge=0)] | None
 _Requests = Annotated[int, msgspec.Meta(ge=0, le=MAX_CONCURRENCY)]
 # Two decimals are enough for ranking and make updates less frequent.
 _DIGITS = 2
-# Operators of 0.12.0 add this access label to paid APIs. No site has it, so decoding must drop it.
-_EGRESS_GUARD = (f"{GROUP}/external-egress", "allow")
-# Never read here. Operators of 0.12.0 withhold some models of a site that does not send it.
-_SCOPES_ROUTES = True
 
 
 class _PriceRow(Prices, array_like=True, frozen=True):
@@ -70,7 +65,7 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     agents: _Names = []
     region: _Place = ""
     sovereignty_zone: _Place = ""
-    scopes_routes: bool = _SCOPES_ROUTES
+    unused: bool = False  # fields are positional, so this slot stays
     max_concurrency: _Requests = 0
     learned_concurrency: _Requests = 0
     waiting: _Requests | None = None
@@ -201,7 +196,7 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         list(capacity.agents),
         capacity.region,
         capacity.sovereignty_zone,
-        _SCOPES_ROUTES,
+        False,  # noqa: FBT003 - the unused slot
         capacity.max_concurrency,
         capacity.learned_concurrency,
         capacity.waiting,
@@ -240,7 +235,7 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         cluster=cluster,
         category=record.category,
         phase=record.phase,
-        access=tuple(sorted(label for label in record.access if label != _EGRESS_GUARD)),
+        access=tuple(sorted(record.access)),
         drain=record.drain,
         measured=record.measured,
         reading=record.reading,

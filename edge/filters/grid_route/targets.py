@@ -5,13 +5,11 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import quote
 
-from edge.filters.hop_headers import FORMER_CANDIDATE, OWN_SERVER
 from edge.routing.sessions.bindings import BindingOutcome
 from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.messages import check_field
 from edge.wire.pool import Cluster
-from grid.contract.digest import stable_id
 from grid.contract.overlay import Candidate
 from grid.telemetry.metrics import Cell
 
@@ -43,8 +41,6 @@ class RouteTarget:
     credential: the reference of the credential to inject; None for a provider gateway, or if there is none.
     selected: the metric that counts this candidate's selections; None if its model or site is not registered
         as a label value.
-    hop_fields: further headers that let a provider gateway tell a site's paid API from its self-hosted
-        server.
     log_fields: the access log's fields, cached for each thing that can happen to the request's session.
     """
 
@@ -58,7 +54,6 @@ class RouteTarget:
     grid: bytes
     revision: bytes
     selected: Cell | None
-    hop_fields: dict[bytes, bytes] = field(default_factory=dict)
     log_fields: dict[BindingOutcome, str] = field(default_factory=dict)
 
     def address_hop(self, fields: dict[bytes, bytes], request_id: str) -> None:
@@ -67,8 +62,6 @@ class RouteTarget:
         fields[GRID] = self.grid
         fields[REQUEST_ID] = request_id.encode()
         fields[REVISION] = self.revision
-        if self.hop_fields:
-            fields.update(self.hop_fields)
 
 
 @dataclass(slots=True, eq=False)
@@ -120,15 +113,7 @@ def build_target(
         quote(snapshot.overlay.grid_id).encode(),
         snapshot.overlay.label.encode(),
         metrics.selections.cell(candidate.name, candidate.site) if is_counted else None,
-        _hop_fields(candidate),
     )
-
-
-def _hop_fields(candidate: Candidate) -> dict[bytes, bytes]:
-    if candidate.former_cluster:
-        former_id = stable_id(candidate.kind, candidate.name, candidate.site, candidate.former_cluster)
-        return {FORMER_CANDIDATE: former_id.encode()}
-    return {OWN_SERVER: b"1"} if candidate.api_clusters else {}
 
 
 def _reference(candidate: Candidate) -> str | None:

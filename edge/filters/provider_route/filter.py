@@ -20,7 +20,6 @@ from edge.filters.context import FilterContext, GeneratedRouting
 from edge.filters.hop_headers import (
     BACKEND,
     BILLS_WHOLE,
-    FORMER_CANDIDATE,
     FROZEN,
     HAS_ALTERNATIVE,
     KEEP,
@@ -39,7 +38,6 @@ from edge.routing.balancing.load import ActiveAttempt, Load
 from edge.routing.sessions.response_ids import match_path
 from edge.wire.faults import Cause
 from grid.contract.names import MCP_TOOL
-from grid.contract.topology import SHARED_ROUTE
 
 _STRIPPED: Final = (b"x-ai-routing-", b"x-ai-provider-", b"x-grid-peer-")
 _CANDIDATE, _REQUEST_ID = b"x-ai-routing-candidate", b"x-ai-routing-request-id"
@@ -144,7 +142,7 @@ class ProviderRoute(_FilterMetadata):
         kept_by_edge = fields.get(KEEP)
         exchange.names_backend = NAME_BACKEND in fields
         exchange.finds_alternative = _edge_has_alternative if HAS_ALTERNATIVE in fields else None
-        route_id = self._route_id(candidate.decode("latin-1"), grid, fields)
+        route_id = candidate.decode("latin-1")
         for name in [name for name in fields if name.startswith(_STRIPPED)]:
             del fields[name]
         fields.pop(b"authorization", None)
@@ -168,7 +166,7 @@ class ProviderRoute(_FilterMetadata):
         refusal = self._guard(exchange, route.cluster)
         if refusal is not None:
             return refusal
-        exchange.candidate, exchange.cluster = candidate.decode("latin-1"), route.cluster
+        exchange.candidate, exchange.cluster = route_id, route.cluster
         backend = self.load.backend(route.cluster)
         if _IS_CEILING(ceiling) and self.load.in_flight(backend) >= int(ceiling):
             return refuse(exchange, 429, "backend_full", retry_after_s=1, fields=_FULL)
@@ -189,26 +187,6 @@ class ProviderRoute(_FilterMetadata):
         if callers is not None and not callers.admits(exchange.identity, exchange.peer.certificate):
             return refuse(exchange, 403, "site_not_allowed")
         return self.bills.refuse_unenforced(exchange, cluster) if cluster in self.bills.capped else None
-
-    def _route_id(self, candidate: str, grid: bytes, fields: dict[bytes, bytes]) -> str:
-        """Return the key under which to look up the request's backend route, usually its candidate's ID.
-
-        This serves a rolling upgrade from 0.12.0, whose topologies also list a paid API under its former ID:
-        that of the site's own server for the same model. A hand-written route under that ID applies to the
-        API. The key is empty, and so matches no route, if the edge asks for an own server that is gone.
-        """
-        former = fields.get(FORMER_CANDIDATE)
-        if former is None:
-            # The edge has not checked the API's region, price or egress rules.
-            to_api = _served(self.routes, SHARED_ROUTE + candidate, grid)
-            return "" if to_api and _served(self.routes, candidate, grid) == to_api else candidate
-        former_id = former.decode("latin-1")
-        generated = _served(self.generated, former_id, grid)
-        to_api = _served(self.generated, candidate, grid)
-        is_overridden = _served(self.routes, former_id, grid) != generated
-        is_own_server = to_api is not None and generated not in (None, to_api)
-        has_own_override = _served(self.routes, candidate, grid) != to_api
-        return former_id if is_overridden and not is_own_server and not has_own_override else candidate
 
     def _discovery_route(
         self, exchange: Exchange, served: dict[str, BackendRoute], grid: bytes, method: str

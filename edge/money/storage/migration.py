@@ -2,7 +2,7 @@
 
 Releases before 0.6.0 wrote totals but no charges, and 0.4.0 did not name the upstream either. The migration
 adds those charges, and changes no total. Nothing says whether their USD were reported or computed, so they
-get the basis `share`. A table marks the file as migrated: `user_version` stays, because a gateway of 0.12.0
+get the basis `share`. A table marks the file as migrated: `user_version` stays, because the last release
 refuses any other, and may share the file during a restart.
 """
 

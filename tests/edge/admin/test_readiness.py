@@ -53,6 +53,7 @@ def aged(state: OverlayAge, coverage: Coverage = OPEN) -> RouteHealth:
         pytest.param([aged(OverlayAge.OK, SHUT)], {}, ("no_coverage",), id="Is at least one eligible route available"),
         pytest.param([aged(OverlayAge.OK), aged(OverlayAge.OK, SHUT)], {}, ("no_coverage",), id="one of two routes is of no use"),
         pytest.param([aged(OverlayAge.OK)], {"certificates_valid": False}, ("tls_missing",), id="a failed security dependency"),
+        pytest.param([aged(OverlayAge.OK)], {"has_read_store": False}, ("store_unread",), id="a new gateway awaits its store"),
         pytest.param([aged(OverlayAge.OK)], {"secrets_present": False}, ("auth_missing",), id="required TLS/auth material"),
         pytest.param([aged(OverlayAge.OK)], {"draining": True}, ("draining",), id="drained by hand"),
         pytest.param([aged(OverlayAge.OK)], {"listening": False}, ("no_listener",), id="nobody listens"),
@@ -67,6 +68,7 @@ def test_unready_reasons(
         "draining": False,
         "certificates_valid": True,
         "secrets_present": True,
+        "has_read_store": True,
         **changes,
     }
     assert not_ready_reasons(standings, **facts) == reasons

@@ -253,11 +253,7 @@ async def test_without_the_store_the_bill_says_so_and_nothing_is_corrected(team)
 
 async def test_requests_that_wait_for_a_cap_take_turns_across_gateways(team):
     def places():
-        return sum(
-            b"waiting" in held
-            for key in team.store.call("KEYS", "*:reserved")
-            for held in team.store.call("HVALS", key)
-        )
+        return sum(team.store.call("HLEN", key) for key in team.store.call("KEYS", "*:queued"))
 
     team.cap = 1000
     team.may_answer = asyncio.Semaphore(0)

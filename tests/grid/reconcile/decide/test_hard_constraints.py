@@ -9,9 +9,8 @@ from grid.contract.names import LABEL_AUTO_DISCOVERED
 from grid.crd.network import read_network
 from grid.crd.site import read_site
 from grid.mesh.gossip import GossipPublisher
-from grid.mesh.state_codec import decode_capacities, encode_capacities
 from tests.grid.kit.gossiped_providers import publish, receive
-from tests.grid.kit.observed_states import NOW, capacity, lab, provider_site, settle, with_provider
+from tests.grid.kit.observed_states import NOW, lab, provider_site, settle, with_provider
 from tests.grid.kit.resources import gateway, network, provider, site
 
 pytestmark = pytest.mark.slow
@@ -145,9 +144,3 @@ def test_a_candidate_of_two_networks_is_reported_and_matches_no_route_of_an_olde
         scopes = {each["model"]: each["candidate_id"].partition("sha256:")[0] for each in stored["routes"]}
         assert (stored["grid_id"], scopes) == (name, {"shared": f"{name}/", f"only-{name}": ""})
         assert f"in network {other}" in complaint(found, "SpecHonoured")
-
-
-def test_the_access_label_that_0_12_0_adds_to_a_paid_api_does_not_hide_it():
-    guarded = capacity(access=(("grid.praxis-proxy.io/external-egress", "allow"),))
-    heard = decode_capacities(encode_capacities([guarded], NOW), "production", EAST, 0, NOW)
-    assert [each.site for each in settle(lab(*heard))[0].stored[0].overlay.candidates] == [EAST]
