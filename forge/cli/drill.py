@@ -104,6 +104,7 @@ class DrillRun(FaultRun):
             self.settle_baseline()
             self._learn_limit(baseline, sender)
             targets = self._choose_targets(baseline.graph)
+            self._result.always_erring = baseline.errors.always_erring
             self._has_begun = True
             if not targets:
                 return

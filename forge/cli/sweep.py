@@ -18,7 +18,7 @@ from forge.sweep.estimate import estimate_line, replica_advice
 from forge.sweep.outcomes import Row, SweepResult
 from forge.sweep.page import opening_html
 from forge.sweep.run import Sweep
-from forge.sweep.selection import Experiment, pods_left_out, requests_for_more, select
+from forge.sweep.selection import Experiment, pods_left_out, requests_for_more, select, with_kills_opt_in
 from forge.sweep.targets import entrance_of, list_experiments, writable_folders
 
 _CLOSE_CONNECTIONS = (FaultMode.KILL, FaultMode.STOP, FaultMode.REFUSE)
@@ -33,7 +33,7 @@ class SweepRun(FaultRun):
 
     def restartable(self, services: Collection[str]) -> set[str]:
         flags = self.flags
-        chosen = select(list_experiments(self.rounds.lab), flags.only, flags.skipped, flags.expected)
+        chosen = select(self._possible_experiments(), flags.only, flags.skipped, flags.expected)
         targets = {one.target for one in chosen if one.fault == FaultMode.KILL and not one.skip_reason}
         return {name for name in services if f"service/{name}" in targets}
 
@@ -108,12 +108,16 @@ class SweepRun(FaultRun):
             self.show(ENTRYPOINTS)
         self.show(estimate_line(estimated_s), *replica_advice(experiments, self.rounds.replica_names()))
 
+    def _possible_experiments(self) -> list[Experiment]:
+        rounds = self.rounds
+        possible = list_experiments(rounds.lab, rounds.has_nodes, rounds.system.traits, rounds.facts.tmpfs)
+        return possible if rounds.has_made_lab else with_kills_opt_in(possible, self.flags.expected)
+
     def _choose_experiments(self) -> list[Experiment]:
         rounds = self.rounds
         flags = self.flags
         result = self._result
-        traits = rounds.system.traits
-        possible = list_experiments(rounds.lab, rounds.has_nodes, traits)
+        possible = self._possible_experiments()
         experiments = select(possible, flags.only, flags.skipped, flags.expected)
         chosen = [one for one in experiments if not one.skip_reason]
         # A reset would replace these pods, perhaps under other names.
@@ -128,12 +132,12 @@ class SweepRun(FaultRun):
         result.pods_left_out = pods_left_out(possible, flags.only, flags.skipped)
         if result.pods_left_out:
             result.pod_arguments = [*(() if flags.only else selected), "*/pod/*"]
-        if not traits.is_declared and not any(one.fault in _CLOSE_CONNECTIONS for one in chosen):
+        if not rounds.has_made_lab and not any(one.fault in _CLOSE_CONNECTIONS for one in chosen):
             result.drill_command = self.command_line("drill", ())
 
-        with_kills = [one for one in experiments if one.fault == FaultMode.KILL or traits.is_declared]
+        with_kills = [one for one in experiments if one.ends_processes]
         for folder, targets in writable_folders(rounds.lab, with_kills).items():
-            warning = f"{', '.join(targets)} can write {folder}, so a kill may cut a write there short"
+            warning = f"{', '.join(targets)} can write {folder}, so a kill may lose a write there"
             self.console.note(WarningNote(warning))
         return experiments
 

@@ -15,6 +15,7 @@ import httpx
 from forge.api.observations import Request
 from forge.api.sender import Sender
 from forge.drill import steady
+from forge.drill.lasting_errors import UsualErrors
 from forge.drill.meter import Meter
 from forge.drill.steady import Flow, Sample
 from forge.fault_run.callers import CallGraph, call_graph
@@ -30,6 +31,7 @@ _LONGEST_BASELINE_S = 30.0
 """A busy machine takes samples less often, so the baseline may have to last longer."""
 _SLOW_PAGE_S = 0.3
 """At the full rate, a slower page could get a long queue before that shows. A few requests try it first."""
+_EARLIER_LOGS_S = 300.0
 _BURST = 3
 _LEAST_REQUESTS = 6
 _LAST_REQUESTS = 15
@@ -42,12 +44,14 @@ class Baseline(Frozen):
     Attributes:
         flows: The usual rate of each caller that sends all the time.
         regular: The callers and callees with traffic throughout the baseline, if only every few seconds.
+        errors: The errors that the system logs without a fault.
     """
 
     requests: Sequence[Request]
     graph: CallGraph
     flows: dict[Flow, float]
     regular: Collection[tuple[str, str]]
+    errors: UsualErrors
 
     def without(self, pairs: Collection[tuple[str, str]]) -> Baseline:
         """Return a copy that expects no traffic between these callers and dependencies."""
@@ -117,7 +121,10 @@ class BaselineRun:
         seconds = []
         for second in steady.rates(samples, graph):
             seconds.append({flow: rate for flow, rate in second.items() if flow.caller not in periodic})
-        return Baseline(requests, graph, steady.steady_flows(seconds), steady.regular_pairs(seconds))
+        ended = time.time()
+        logs = self._rounds.logs_since(first.at - _EARLIER_LOGS_S, first.at, graph.parts)
+        errors = UsualErrors(logs, (first.at, ended))
+        return Baseline(requests, graph, steady.steady_flows(seconds), steady.regular_pairs(seconds), errors)
 
     def watch_at_best_pace(self, meter: Meter, probe: Probe) -> Baseline:
         """Watch the calls at the full rate if the page sustains that, and otherwise one request at a time."""

@@ -1,14 +1,15 @@
 """Read from samples of the connections whether an outage cut a caller off, and whether it is back. No I/O."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import pairwise
 
-from forge.drill import steady
+from forge.drill import health_checks, steady
 from forge.drill.steady import Flow, Sample
 from forge.drill.targets import Pairs, Target
 from forge.drill.verdict import Caller
 from forge.fault_run.callers import CallGraph
 from forge.frozen import Frozen
-from forge.plan.faults.calls import HOST, Call, CallActivity
+from forge.plan.faults.calls import HOST, Call, CallActivity, Period
 
 _LASTING_S = 5.0
 _STOPPED = "it called throughout the baseline, and has not called since"
@@ -22,6 +23,7 @@ class Looks(Frozen):
         before: The last sample before the refusal.
         after_reset, before_restore: The first and the last sample during the refusal.
         later: The samples since the restore. There is at least one.
+        check_runs: The periods in which Forge itself has run the health checks.
     """
 
     earlier: Sample
@@ -29,6 +31,7 @@ class Looks(Frozen):
     after_reset: Sample
     before_restore: Sample
     later: Sequence[Sample]
+    check_runs: Collection[Period] = ()
 
 
 def describe(
@@ -73,6 +76,8 @@ def describe(
                 silence=silences.pop(pair, _STOPPED if has_stopped else ""),
                 had_connections=had_connections,
                 has_connections=has_connections,
+                has_only_checks=not is_back and _has_connected_beside_a_check(name, target, graph, looks),
+                absent_replicas=_absent_replicas(name, target, graph, looks),
             )
         )
     return [*found, *(Caller(*pair, silence=silence) for pair, silence in silences.items())]
@@ -108,27 +113,78 @@ def has_returned(caller: str, target: Target, graph: CallGraph, looks: Looks) ->
     A caller may have replicas too. If it is a server, one reconnected replica is enough, because a balancer
     may leave the others idle. If it is a worker, which nobody calls, each replica must reconnect.
     """
-    last = looks.later[-1]
-    calls = list(_calls(caller, target, graph, last))
-    is_server = _is_server(caller, graph, looks)
-    workers = set() if is_server else {call.caller for call in calls if call in graph.lasting}
     cut_off = set()
-    returned = set()
-    for call in calls:
-        is_refused = call.callee == target.part.name
-        ages = _ages_of_new_connections(call, looks)
-        # An attempt during the refusal is no return, and some runtimes count those too.
-        start = looks.later[0] if is_refused else looks.after_reset
-        has_connected = bool(ages) or _activity(call, last).connections > _activity(call, start).connections
-        if call.caller in workers and is_refused and _activity(call, looks.before).open:
+    for call in _calls(caller, target, graph, looks.later[-1]):
+        was_open = call.callee == target.part.name and _activity(call, looks.before).open
+        if was_open and call.caller in _lasting_workers(caller, target, graph, looks):
             cut_off.add(call.caller)
-        # A short connection may be the worker's health check, or from this machine the drill's own request.
-        part = graph.parts.get(call.caller)
-        if call.caller == HOST or (call.caller in workers and part is not None and part.runs_checks):
-            has_connected = max(ages, default=0.0) >= _LASTING_S
+    returned = _returned_replicas(caller, target, graph, looks)
+    return bool(returned) and cut_off <= returned
+
+
+def returned_at(caller: str, target: Target, graph: CallGraph, looks: Looks) -> float:
+    """Return the Unix time of the last sample before the caller's first new connection."""
+    calls = list(_calls(caller, target, graph, looks.later[-1]))
+    for earlier, later in pairwise([looks.later[0], *looks.later]):
+        for call in calls:
+            now = _activity(call, later)
+            is_counted = now.connections > _activity(call, earlier).connections
+            if is_counted or now.open - _activity(call, looks.before).open:
+                return earlier.at
+    return looks.later[0].at
+
+
+def _returned_replicas(caller: str, target: Target, graph: CallGraph, looks: Looks) -> set[str]:
+    last = looks.later[-1]
+    is_server = _is_server(caller, graph, looks)
+    lasting_workers = _lasting_workers(caller, target, graph, looks)
+    returned = set()
+    for call in _calls(caller, target, graph, last):
+        is_lasting = max(_ages_of_new_connections(call, looks), default=0.0) >= _LASTING_S
+        # A short connection from this machine may be the drill's own request.
+        if call.caller == HOST:
+            has_connected = is_lasting
+        elif is_server or not health_checks.is_checked(call.caller, graph, last):
+            has_connected = _has_new_connection(call, target, looks)
+        elif call.caller in lasting_workers:
+            has_connected = is_lasting
+        else:
+            has_connected = is_lasting or health_checks.has_connected_between_checks(
+                call, graph, looks.later, looks.check_runs
+            )
         if has_connected:
             returned.add(call.caller)
-    return bool(returned) and cut_off <= returned
+    return returned
+
+
+def _has_new_connection(call: Call, target: Target, looks: Looks) -> bool:
+    # An attempt during the refusal is no return, and some runtimes count those too.
+    start = looks.later[0] if call.callee == target.part.name else looks.after_reset
+    is_counted = _activity(call, looks.later[-1]).connections > _activity(call, start).connections
+    return is_counted or bool(_ages_of_new_connections(call, looks))
+
+
+def _lasting_workers(caller: str, target: Target, graph: CallGraph, looks: Looks) -> set[str]:
+    """Return the caller's replicas that keep a connection to the target, if nobody calls the caller."""
+    if _is_server(caller, graph, looks):
+        return set()
+    return {call.caller for call in _calls(caller, target, graph, looks.later[-1]) if call in graph.lasting}
+
+
+def _has_connected_beside_a_check(caller: str, target: Target, graph: CallGraph, looks: Looks) -> bool:
+    """Whether a worker without a lasting connection has made one that may be its health check's."""
+    if _lasting_workers(caller, target, graph, looks):
+        return False
+    last = looks.later[-1]
+    return any(
+        health_checks.is_checked(call.caller, graph, last) and _has_new_connection(call, target, looks)
+        for call in _calls(caller, target, graph, last)
+    )
+
+
+def _absent_replicas(caller: str, target: Target, graph: CallGraph, looks: Looks) -> tuple[str, ...]:
+    returned = _returned_replicas(caller, target, graph, looks)
+    return tuple(name for name in graph.replicas([caller]) if name not in returned)
 
 
 def _is_server(service: str, graph: CallGraph, looks: Looks) -> bool:

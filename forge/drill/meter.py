@@ -26,7 +26,8 @@ class Meter:
         """Take a sample now. Raises ForgeError."""
         with self._lock:
             began = time.time()
-            self._samples.append(Sample(began, self._watch.read(), is_scheduled))
+            snapshot = self._watch.read()
+            self._samples.append(Sample(began, snapshot, is_scheduled, time.time() - began))
             return self._samples[-1]
 
     def since(self, at: float) -> list[Sample]:

@@ -9,13 +9,14 @@ from forge.api.faults import Injection
 from forge.drill import callers, stops, verdict
 from forge.drill.culprits import Case
 from forge.drill.jobs import possible_jobs
+from forge.drill.log_watch import LogWatch
 from forge.drill.outcomes import Breakage, Outage, TargetResult
 from forge.drill.rig import POLL_S, Rig
 from forge.drill.targets import shown_name
 from forge.drill.verdict import Caller, Round
 from forge.errors import UsageError
 from forge.fault_run import health
-from forge.fault_run.error_lines import ServiceLog, last_error
+from forge.fault_run.error_lines import ServiceLog, closing_connection_error, last_error
 from forge.fault_run.waits import SLOW_RECOVERY_S, Aftermath, hold
 from forge.frozen import Frozen
 from forge.notes import WarningNote
@@ -70,6 +71,7 @@ class OutageRun:
         self._restored_at = 0.0
         self._why_host_is_spared = ""
         self._returned_before_restart: dict[str, bool] = {}
+        self._still_failing: dict[str, list[str]] = {}  # the last error of each such caller
         self.notes: list[str] = []
 
     def inject(self) -> Injection:
@@ -184,7 +186,32 @@ class OutageRun:
     def _await_callers(self) -> str:
         """Send requests until the callers are back or their time is up. Return why the system then fails."""
         self._rig.meter.read()
-        return self._rig.send_until(lambda: not self._missed(), self._show_missed)
+        return self._rig.send_until(self._are_callers_back, self._show_missed) or self._await_quiet_logs()
+
+    def _are_callers_back(self) -> bool:
+        missed = [caller for caller in self._awaited() if caller.is_missed]
+        # Samples a second apart would each overlap a run of a frequent health check.
+        if any(caller.has_only_checks for caller in missed):
+            self._rig.meter.read()
+        return not missed
+
+    def _await_quiet_logs(self) -> str:
+        """Send requests while the callers that are back log new errors. Return why the system then fails."""
+        looks = self._looks()
+        returns = {}
+        for caller in self._awaited():
+            is_sound = not caller.is_missed and caller.name not in self._rig.in_doubt
+            if caller.has_returned and is_sound and not caller.was_restarted:
+                returns[caller.name] = callers.returned_at(caller.name, self._target, self._graph, looks)
+        watch = LogWatch(self._rig, self._began, returns)
+
+        def show_erring() -> None:
+            erring = watch.erring()
+            self._show_wait(f"still waiting for the errors of {', '.join(erring)} to stop", erring)
+
+        problem = self._rig.send_until(lambda: not watch.erring(), show_erring)
+        self._still_failing = {} if problem else watch.still_failing()
+        return problem
 
     def _awaited(self) -> list[Caller]:
         """Return the callers, without those that stayed away after an earlier outage."""
@@ -258,8 +285,17 @@ class OutageRun:
         found = self._callers()
         logs = self._logs() if any(caller.is_missed for caller in found) else {}
         for index, caller in enumerate(found):
+            replicas = self._graph.replicas(self._graph.with_sidecars([caller.name]))
             if caller.is_missed:
-                found[index] = replace(caller, errors=tuple(self._last_error(caller.name, logs)))
+                closing = closing_connection_error(logs, replicas)
+                errors = tuple(closing or last_error(logs, replicas))
+                found[index] = replace(caller, errors=errors, ends_with_error=bool(closing))
+            elif caller.name in self._still_failing:
+                errors = tuple(self._still_failing[caller.name])
+                found[index] = replace(caller, errors=errors, keeps_failing=True)
+            # The next target must not be blamed for the errors of a caller that is already in doubt.
+            if caller.is_missed or caller.name in self._still_failing:
+                self._rig.in_doubt.add(caller.name)
         for flow in self._rig.quiet_flows(self._rig.flows, self._restored_at):
             del self._rig.flows[flow]
         why = unobserved.get(name) or unobserved.get(name.partition("/")[0], "")
@@ -288,7 +324,8 @@ class OutageRun:
     def _looks(self) -> callers.Looks:
         earlier, before, after_reset, before_restore = self._samples
         later = self._rig.meter.since(self._restored_at)
-        return callers.Looks(earlier, before, after_reset, before_restore, later)
+        check_runs = tuple(dict(self._rig.rounds.check_runs).items())
+        return callers.Looks(earlier, before, after_reset, before_restore, later, check_runs)
 
     def _logs(self) -> Mapping[str, ServiceLog]:
         return self._rig.rounds.logs_since(self._began, self._restored_at, self._graph.parts)

@@ -1,6 +1,6 @@
 """The results of a drill. No I/O."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -21,6 +21,13 @@ class PairOutcome(StrEnum):
     NOT_TESTED = "not-tested"
 
 
+class Doubt(StrEnum):
+    """Why a caller that has made new connections may be broken, as the words that follow its name."""
+
+    ONLY_CHECKS = "was not seen apart from its health check"
+    KEEPS_FAILING = "keeps logging errors"
+
+
 class Outage(StrEnum):
     """What a drill does to a target, as the words that follow the target's name in a sentence."""
 
@@ -39,6 +46,9 @@ class PairResult(Frozen):
         after: The outage that gave this result.
         had_connections, has_connections: For a caller that nobody calls, its lasting connections before the
             outages, and its open ones after them.
+        doubt: Set if the pair is not judged because of what the caller itself did.
+        absent_replicas: The caller's replicas that did not connect after the outage.
+        ends_with_error: The caller's last log line is a connection error, which `errors` has.
     """
 
     caller: str
@@ -51,6 +61,9 @@ class PairResult(Frozen):
     after: Outage = Outage.REFUSAL
     had_connections: int = 0
     has_connections: int = 0
+    doubt: Doubt | None = None
+    absent_replicas: tuple[str, ...] = ()
+    ends_with_error: bool = False
 
     def __str__(self) -> str:
         return f"{shown_name(self.caller)} -> {self.dependency}"
@@ -62,7 +75,8 @@ class PairResult(Frozen):
     @property
     def is_in_doubt(self) -> bool:
         """Whether the caller may be idle or broken."""
-        return self.outcome in (PairOutcome.DID_NOT_RECONNECT, PairOutcome.WENT_QUIET)
+        is_missed = self.outcome in (PairOutcome.DID_NOT_RECONNECT, PairOutcome.WENT_QUIET)
+        return is_missed or self.doubt is not None
 
 
 class Finding(Frozen):
@@ -176,6 +190,7 @@ class DrillResult:
         spared: The callers and dependencies that `--skip` names as pairs.
         restart_commands: The command that restarts each calling service.
         serial_limit_s: The time limit of the requests, if a slow page made the drill send one at a time.
+        always_erring: The parts that logged errors before the first outage, so that later ones do not count.
     """
 
     rows: list[TargetResult] = field(default_factory=list)
@@ -191,6 +206,7 @@ class DrillResult:
     restart_commands: Mapping[str, str] = field(default_factory=dict)
     clusters: Sequence[str] = ()
     serial_limit_s: float | None = None
+    always_erring: Collection[str] = ()
 
     @property
     def pairs(self) -> list[PairResult]:
@@ -208,7 +224,7 @@ class DrillResult:
     def can_skip(self, pair: PairResult) -> bool:
         """Whether `--skip` would leave a pair alone, and another pair would remain to give a verdict."""
         may_pass = (PairOutcome.RECOVERED, PairOutcome.NOT_JUDGED, PairOutcome.BROKEN)
-        has_another = any(other.outcome in may_pass for other in self.pairs)
+        has_another = any(other.outcome in may_pass and not other.is_in_doubt for other in self.pairs)
         return has_another and can_spare(self.graph, *pair.key, self.spared)
 
     def is_left_broken_by(self, row: TargetResult) -> bool:

@@ -15,6 +15,7 @@ from forge.drill.summary import (
     verdict_line,
 )
 from forge.drill.targets import Target, shown_name
+from forge.drill.unseen import unseen_recoveries
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.wording import printable
 from forge.render.style import Style
@@ -84,6 +85,7 @@ def drill_json(result: DrillResult) -> dict[str, Any]:
         "notTested": [{"name": name, "reason": reason} for name, reason in result.untested.items()],
         "problemAfterDrill": result.final_problem or None,
         "pairs": [_pair_json(pair) for pair in result.pairs],
+        "notSeenToRecover": unseen_recoveries(result),
     }
 
 
@@ -116,6 +118,7 @@ def _row_json(row: TargetResult) -> dict[str, Any]:
         "passed": row.passes,
         "refusals": row.refusals,
         "stops": row.stops,
+        "cameBackEmpty": bool(row.stops and row.target.part.why_emptied),
         "recoveredAfterSeconds": row.recovered_after_s if row.outcome is Outcome.RECOVERED else None,
         "findings": findings,
         "notes": _notes(row),

@@ -25,6 +25,7 @@ class Rig:
         timeout_s: The value of `--timeout`.
         flows: The baseline's steady flows, without those that have gone quiet since.
         completed: The services whose exit with 0 has already been reported.
+        in_doubt: The callers that an earlier outage may have left broken.
     """
 
     rounds: Rounds
@@ -37,6 +38,7 @@ class Rig:
     timeout_s: float
     flows: dict[Flow, float] = field(init=False)
     completed: set[str] = field(default_factory=set)
+    in_doubt: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:
         self.flows = dict(self.baseline.flows)

@@ -34,11 +34,13 @@ class Sample(Frozen):
 
     Attributes:
         is_scheduled: It is one of the samples that are taken a second apart. Only those give rates.
+        took_s: How long it took to read the counters.
     """
 
     at: float
     snapshot: CallSnapshot
     is_scheduled: bool = True
+    took_s: float = 0.0
 
 
 def rates(samples: Sequence[Sample], graph: CallGraph) -> list[dict[Flow, float]]:

@@ -20,7 +20,9 @@ _STATUS_S = 1.0
 def why_not_back(rig: Rig, target: Target) -> str:
     """Wait until a target is healthy and listens on the ports that were called. Return why not, or ""."""
     name = target.part.name
-    called = {call.port for call in rig.baseline.graph.calls if call.callee == name}
+    graph = rig.baseline.graph
+    calls = {call for call in graph.calls if call.callee == name}
+    called = {call.port for call in calls - graph.presumed or calls}
     limit_s = min(rig.timeout_s, max(START_S, rig.judge.timing.recovery_s))
     began = time.time()
     has_noted = False

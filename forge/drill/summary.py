@@ -2,8 +2,9 @@
 
 from collections.abc import Collection, Iterable, Iterator
 
-from forge.drill.outcomes import DrillResult, Finding, Outage, PairOutcome, PairResult, TargetResult
+from forge.drill.outcomes import Doubt, DrillResult, Finding, Outage, PairOutcome, PairResult, TargetResult
 from forge.drill.targets import Target, shown_name
+from forge.drill.unseen import unseen_recoveries
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.rejections import RateLimit
 from forge.fault_run.wording import printable
@@ -27,6 +28,11 @@ def summary_lines(result: DrillResult) -> Iterator[str]:
             yield from doubt_lines(row, pair, result)
             yield ""
     yield from _closing_lists(result)
+    if result.passes and (unseen := unseen_recoveries(result)):
+        yield f"Running, but not seen to recover: {', '.join(unseen)}."
+    for row in result.rows:
+        if row.stops and row.target.part.why_emptied:
+            yield f"{row.target.label} came back empty, because {row.target.part.why_emptied}."
     if result.serial_limit_s is not None:
         yield (
             f"The page is too slow for the usual rate, so requests went one at a time, with a limit of "
@@ -84,22 +90,40 @@ def doubt_lines(row: TargetResult, pair: PairResult, result: DrillResult) -> lis
     elif not result.is_left_broken_by(row):
         details.append(_restart_advice(pair.caller, result))
     # Beside a finding, a restarted caller was only a suspect, and a broken system has advice of its own.
-    if not (row.findings and (pair.was_restarted or result.is_left_broken_by(row))):
-        headline += " It may be idle, or broken."
-        details.append("To find out, drill with a --url or a --command that fails without it.")
-        if pair.outcome is PairOutcome.DID_NOT_RECONNECT:
-            details.append(
-                "If it calls only now and then, add a --recovery that is longer than its interval."
-            )
-            if pair.after is Outage.STOP:
-                details.append("If it calls only as it starts, as for a migration, drill once that is over.")
-        if result.can_skip(pair):
-            flag = f"--skip {shown_name(pair.caller)}@{pair.dependency}"
-            details.append(f"To leave it out, add {flag}")
-    return [headline, *_indented(details)]
+    if row.findings and (pair.was_restarted or result.is_left_broken_by(row)):
+        return [headline, *_indented(details)]
+    return [f"{headline} {_suspicion(pair)}", *_indented([*details, *_ways_on(pair, result)])]
+
+
+def _suspicion(pair: PairResult) -> str:
+    if pair.doubt is Doubt.KEEPS_FAILING:
+        return "It is probably broken."
+    if pair.ends_with_error:
+        return "Its last log line is a connection error, so it is probably broken."
+    return "It may be idle, or broken."
+
+
+def _ways_on(pair: PairResult, result: DrillResult) -> Iterator[str]:
+    """Yield the advice on how to get a verdict for a caller in doubt."""
+    graph = result.graph
+    is_presumed = pair.caller in graph.services_of(call.caller for call in graph.presumed)
+    if is_presumed:
+        yield "It has no port and called nobody at first, so it counts as a caller of what it depends on."
+    if pair.doubt is Doubt.KEEPS_FAILING:
+        yield "If its errors stop later, add a longer --recovery."
+    else:
+        yield "To find out, drill with a --url or a --command that fails without it."
+    if pair.outcome is PairOutcome.DID_NOT_RECONNECT or pair.doubt is Doubt.ONLY_CHECKS:
+        yield "If it calls only now and then, add a --recovery that is longer than its interval."
+    if pair.outcome is PairOutcome.DID_NOT_RECONNECT and pair.after is Outage.STOP and not is_presumed:
+        yield "If it calls only as it starts, as for a migration, drill once that is over."
+    if result.can_skip(pair):
+        yield f"To leave it out, add --skip {shown_name(pair.caller)}@{pair.dependency}"
 
 
 def doubt_text(pair: PairResult) -> str:
+    if pair.doubt is not None:
+        return pair.doubt.value
     return "went quiet" if pair.outcome is PairOutcome.WENT_QUIET else "did not reconnect"
 
 
@@ -177,12 +201,15 @@ def opening_lines(result: DrillResult, stopped: Collection[Target], hold_s: floa
     yield f"Each target refuses its callers for {hold_s:g} s. {aborts}"
     targets = [row.target for row in result.rows]
     if names := ", ".join(target.label for target in targets if target in stopped):
-        yield f"The drill then stops and starts {names}. Data that is held only in memory will be lost."
+        yield f"The drill then stops and starts {names}."
     for target in targets:
         service = target.part.service
         skipped = sorted(shown_name(caller) for caller, dependency in result.spared if dependency == service)
         if target not in stopped:
             why = result.graph.why_no_restart(service)
             yield f"{target.label} is not stopped, because {why}. It refuses its callers twice instead."
-        elif skipped:
+            continue
+        if target.part.why_emptied:
+            yield f"{target.label} will come back empty, because {target.part.why_emptied}."
+        if skipped:
             yield f"The stop of {target.label} also cuts off {', '.join(skipped)}, which --skip names."

@@ -7,13 +7,15 @@ away gets no verdict, and only one that was seen to come back has recovered.
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from forge.drill.outcomes import Finding, Outage, PairOutcome, PairResult, TargetResult
+from forge.drill.outcomes import Doubt, Finding, Outage, PairOutcome, PairResult, TargetResult
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.rejections import RateLimit
 from forge.fault_run.wording import ATTACH_AGAIN
 from forge.frozen import Frozen
 
 _DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
+_KEEPS_FAILING = "it has connected again, but still logs errors, and logged none before the outage"
+_ONLY_CHECKS = "each of its connections since may be one of its health check"
 _ATTACH_AGAIN = (
     f"If that is a job, record it as one and drill again: {ATTACH_AGAIN}. "
     "If it should keep running, it has a recovery bug"
@@ -34,7 +36,9 @@ class Caller(Frozen):
         was_restarted: The search for a culprit has restarted it.
         why_spared: Why the refusal could not reach it, or an empty string.
         errors: The last error in its log.
-        had_connections, has_connections: As in `PairResult`.
+        has_only_checks: It has made connections since, but all of them may be those of its health check.
+        keeps_failing: It has connected again, and still logs errors at the end of the recovery time.
+        had_connections, has_connections, absent_replicas, ends_with_error: As in `PairResult`.
     """
 
     name: str
@@ -50,6 +54,10 @@ class Caller(Frozen):
     errors: tuple[str, ...] = ()
     had_connections: int = 0
     has_connections: int = 0
+    has_only_checks: bool = False
+    keeps_failing: bool = False
+    absent_replicas: tuple[str, ...] = ()
+    ends_with_error: bool = False
 
     @property
     def stays_away(self) -> bool:
@@ -142,7 +150,7 @@ def needs_another_outage(seen: Round) -> bool:
     """Whether a further outage can show anything. Some clients recover once, and then never again."""
     if why_no_verdict(seen) or seen.damage:
         return False
-    return any(caller.has_returned and not caller.silence for caller in seen.callers)
+    return any(one.has_returned and not one.silence and not one.keeps_failing for one in seen.callers)
 
 
 def _reasons_for_no_verdict(so_far: TargetResult, seen: Round) -> list[str]:
@@ -200,10 +208,22 @@ def _pairs(
             after=seen.outage,
             had_connections=had_connections.get((caller.name, caller.dependency)) or caller.had_connections,
             has_connections=caller.has_connections,
+            doubt=_doubt(caller, outcome) if is_judged else None,
+            absent_replicas=caller.absent_replicas,
+            ends_with_error=caller.ends_with_error,
         )
         if pair.key not in pairs or outcome is PairOutcome.BROKEN:
             pairs[pair.key] = pair
     return tuple(pairs[key] for key in sorted(pairs))
+
+
+def _doubt(caller: Caller, outcome: PairOutcome) -> Doubt | None:
+    """Return why a pair without a verdict is in doubt, if its outcome does not say so."""
+    if outcome is not PairOutcome.NOT_JUDGED or caller.was_restarted:
+        return None
+    if caller.keeps_failing:
+        return Doubt.KEEPS_FAILING
+    return Doubt.ONLY_CHECKS if caller.stays_away and caller.has_only_checks else None
 
 
 def _outcome(
@@ -218,6 +238,8 @@ def _outcome(
         (any(one.service == caller.name for one in seen.findings), PairOutcome.BROKEN, ""),
         (caller.was_restarted and is_away, PairOutcome.DID_NOT_RECONNECT, ""),
         (caller.was_restarted, PairOutcome.NOT_JUDGED, "it was restarted"),
+        (caller.keeps_failing, PairOutcome.NOT_JUDGED, _KEEPS_FAILING),
+        (caller.stays_away and caller.has_only_checks, PairOutcome.NOT_JUDGED, _ONLY_CHECKS),
         (caller.stays_away and not is_silent_poller, PairOutcome.DID_NOT_RECONNECT, ""),
         (seen.damage and not seen.is_cured, PairOutcome.NOT_JUDGED, "the system stayed broken"),
         (caller.silence, PairOutcome.WENT_QUIET, caller.silence),

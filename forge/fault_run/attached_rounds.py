@@ -43,7 +43,7 @@ class AttachedRounds(Rounds):
             commands=commands(attachment),
         )
         for service in services:
-            if path := data_in_memory(service, ()):
+            if path := data_in_memory(service, (), self.facts.commands.get(service.name, ())):
                 self.facts.tmpfs[service.name] = path
         self._timeline.find_crashes(report=False)
 
@@ -68,6 +68,10 @@ class AttachedRounds(Rounds):
         moved = self._runner.change(partial(restart_containers, self.located, names))
         self._timeline.find_crashes(report=False)
         return moved
+
+    @property
+    def has_made_lab(self) -> bool:
+        return False
 
     def presumed_jobs(self) -> Sequence[str]:
         return self.located.required_attachment().presumed_jobs

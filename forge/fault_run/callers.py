@@ -4,7 +4,7 @@ A *part* is one running service or workload. Its *service* is the name that it s
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import field, replace
 
 from forge.frozen import Frozen
 from forge.plan.faults.calls import HOST, Call, CallSnapshot
@@ -23,10 +23,12 @@ class Part(Frozen):
         store: The kind of store that it runs, such as `redis`, if that is known.
         is_replicated_store: It is a StatefulSet with several pods, whose calls to each other are not seen.
         why_no_restart: Why Forge never restarts it, such as data in a tmpfs. Empty if it may.
+        why_emptied: Why it is a store that comes back empty from a stop. Empty for any other part.
         depends_on: The services that it is declared to need.
         network_owner: For a sidecar, the service whose network it uses. Its calls count as that service's.
-        runs_checks: Its health check runs a command, whose connections look like the service's own.
+        runs_checks: Its health check can open connections, which look like the service's own.
         has_health_check: A health check or a readiness probe says when it has finished starting.
+        pods: The number of pods of a workload. Their calls are seen as one.
     """
 
     name: str
@@ -37,10 +39,12 @@ class Part(Frozen):
     store: str = ""
     is_replicated_store: bool = False
     why_no_restart: str = ""
+    why_emptied: str = ""
     depends_on: tuple[str, ...] = ()
     network_owner: str = ""
     runs_checks: bool = False
     has_health_check: bool = False
+    pods: int = 1
 
     @property
     def is_workload(self) -> bool:
@@ -62,6 +66,7 @@ class CallGraph(Frozen):
         listeners: The parts that listen on a TCP port.
         lasting: The calls that kept one connection open the whole time.
         as_host: The calls that use a port of this machine, where a fault cannot tell the callers apart.
+        presumed: The calls that were not seen, but follow from a silent worker's `depends_on`.
     """
 
     parts: Mapping[str, Part] = field(default_factory=dict)
@@ -71,6 +76,7 @@ class CallGraph(Frozen):
     listeners: frozenset[str] = frozenset()
     lasting: frozenset[Call] = frozenset()
     as_host: frozenset[Call] = frozenset()
+    presumed: frozenset[Call] = frozenset()
 
     def service_of(self, name: str) -> str:
         return self.parts[name].service if name in self.parts else name
@@ -151,9 +157,27 @@ def call_graph(parts: Sequence[Part], first: CallSnapshot, last: CallSnapshot) -
             unobserved[name] = why
     listeners = frozenset(name for name, ports in last.listening.items() if ports)
     as_host = frozenset(call for call in calls if last.calls[call].is_as_host)
-    return CallGraph(
+    graph = CallGraph(
         by_name, frozenset(calls), frozenset(members), unobserved, listeners, frozenset(lasting), as_host
     )
+    presumed = _presumed_calls(graph, last)
+    return replace(graph, calls=graph.calls | presumed, presumed=presumed)
+
+
+def _presumed_calls(graph: CallGraph, last: CallSnapshot) -> frozenset[Call]:
+    """Return a call from each service that neither listens nor calls to each server in its `depends_on`.
+
+    Such a service is most likely a worker that polls too rarely to be seen, and a stop would hit it anyway.
+    """
+    known = {*graph.listeners, *graph.unobserved, *(call.caller for call in last.calls)}
+    not_silent = graph.services_of(known)
+    presumed = set()
+    for part in graph.parts.values():
+        if part.service in not_silent:
+            continue
+        for name in graph.parts.keys() & graph.listeners & set(part.depends_on):
+            presumed.add(Call(part.name, name, min(last.listening[name])))
+    return frozenset(presumed)
 
 
 def _are_members(caller: Part, callee: Part, port: int, callers_ports: Collection[int]) -> bool:

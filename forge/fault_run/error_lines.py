@@ -13,7 +13,14 @@ _LINES_SHOWN = 3
 _LONGEST_LINE = 300
 _ERROR = re.compile(
     r"error|exception|fatal|panic|\bcrit|\bemerg|\bfail|refused|timed out|cannot|could not|unable to"
-    r"|broken pipe|\bECONN|reset by peer|connection (is |was |already )?(closed|lost)",
+    r"|broken pipe|\bECONN|reset by peer|connection (is |was |already )?(closed|lost)"
+    r"|(?-i:\b(ERR|NOGROUP|NOSCRIPT)\b)",
+    re.IGNORECASE,
+)
+_CONNECTION_ERROR = re.compile(
+    r"connect.{0,40}(error|refused|reset|closed|lost|abort|timed out|fail)|(closed|lost) .{0,10}connection"
+    r"|(error.{0,20}|cannot|can't|could not|unable to|failed to) (re)?connect|broken pipe"
+    r"|\bE(CONN|PIPE|NOTFOUND)|name or service not known|name resolution|no such host",
     re.IGNORECASE,
 )
 _THROWN = re.compile(r"panic: |Exception in thread \"|([\w$]+\.)*[\w$]*(Error|Exception)( \[\w+\])?(:|$)")
@@ -34,10 +41,12 @@ class ServiceLog(Frozen):
 
     Attributes:
         restored_at: The index of the first line after the fault's restore.
+        times: The Unix time of each line.
     """
 
     lines: Sequence[str]
     restored_at: int = 0
+    times: Sequence[float] = ()
 
 
 class _Error(Frozen):
@@ -73,6 +82,20 @@ def last_error(logs: Mapping[str, ServiceLog], names: Sequence[str]) -> list[str
         if errors := _errors(logs[name].lines if name in logs else ()):
             return [f"{name} | {line[:_LONGEST_LINE]}" for line in errors[-1].lines]
     return []
+
+
+def closing_connection_error(logs: Mapping[str, ServiceLog], names: Sequence[str]) -> list[str]:
+    """Return the last line of the first of these logs that ends with a connection error, with its name."""
+    for name in names:
+        lines = [line for _, line in _unindented(logs[name].lines if name in logs else ())]
+        if lines and _CONNECTION_ERROR.search(lines[-1]):
+            return [f"{name} | {lines[-1][:_LONGEST_LINE]}"]
+    return []
+
+
+def timed_errors(log: ServiceLog) -> list[tuple[float, str]]:
+    """Return the Unix time and the message of each error in a log."""
+    return [(log.times[error.index], error.lines[0]) for error in _errors(log.lines)]
 
 
 def erring_services(logs: Mapping[str, ServiceLog]) -> list[str]:

@@ -44,10 +44,15 @@ def since_fault(
         return {}
     logs = {}
     for name, own in lines.items():
+        if not own:
+            continue
         ordered = sorted(own, key=lambda line: line.at >= restored_at)
         masked = masker.log(line.text for line in ordered).split("\n")
         later = sum(line.at >= restored_at for line in own)
-        logs[name] = ServiceLog(masked, max(0, len(masked) - later))
+        # The mask of a secret that spans lines makes the log shorter, so the lines are matched from the end.
+        times = [line.at for line in ordered[-len(masked) :]]
+        times = [times[0]] * (len(masked) - len(times)) + times
+        logs[name] = ServiceLog(masked, max(0, len(masked) - later), times)
     return logs
 
 

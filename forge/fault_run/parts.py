@@ -6,29 +6,16 @@ from dataclasses import replace
 
 from forge.app.faults.workloads import replicas
 from forge.fault_run.callers import Part
-from forge.fault_run.workloads import Workload, loss_with_pod, pod_spec
+from forge.fault_run.stores import saves_nothing, store_of
+from forge.fault_run.workloads import Workload, command_of, has_data_volume, loss_with_pod, pod_spec
 from forge.plan.faults.records import KINDS
+from forge.plan.objects import Object
 from forge.spec.services import Service
 from forge.stack.pods.pod_containers import workload_of
 
 _SCRIPT = re.compile(r"[\w./-]+\.(?:py|[cm]?js|ts|rb|php|jar|dll)\b|(?<![\w:/.=-])[a-z_][\w.]*:app\w*")
 """A source file in a command, or an application as a Python server names it, such as `shop.main:app`."""
-_STORE = re.compile(
-    r"(redis|valkey|postgres|mysql|mariadb|mongo|etcd|nats|rabbitmq|kafka|zookeeper|elasticsearch|opensearch)"
-    r"(d|d_safe|db|ql|-server|-sentinel|-cluster)?"
-)
-"""The name of a replicated store's image or server program."""
-_BEFORE_PROGRAM = re.compile(r"-.*|.*=.*|.*\.sh|sh|bash|exec|env|tini|dumb-init")
-
-
-def store_of(image: str, command: Sequence[str]) -> str:
-    """Return the kind of store that an image or a command runs, such as `redis`, or an empty string."""
-    names = [re.split("[:@]", image.rpartition("/")[2])[0]]
-    for line in re.split(r"[;&|\n]", " ".join(command)):
-        words = [word.rpartition("/")[2] for word in line.split()]
-        names += [word for word in words if not _BEFORE_PROGRAM.fullmatch(word)][:1]
-    found = next(filter(None, map(_STORE.fullmatch, names)), None)
-    return found[1] if found else ""
+_SAVES_NOTHING = "it saves nothing to disk"
 
 
 def script_of(words: Sequence[str]) -> str:
@@ -54,15 +41,22 @@ def part_of_service(service: Service, replica_of: str, command: Sequence[str], t
         store=store_of(service.image or "", command),
         why_no_restart=f"it keeps data in the tmpfs at {tmpfs}" if tmpfs else "",
         depends_on=tuple(one.name for one in service.depends_on),
-        runs_checks=service.health_check is not None and service.health_check.type not in ("tcp", "http"),
+        why_emptied=_SAVES_NOTHING if saves_nothing(service.image or "", command) else "",
+        runs_checks=service.health_check is not None and service.health_check.type != "tcp",
         has_health_check=service.health_check is not None,
     )
 
 
 def part_of_workload(workload: Workload, *, may_replace_pods: bool) -> Part:
     manifest = workload.manifest
-    first, *_ = pod_spec(manifest)["containers"]
-    command = [*(first.get("command") or ()), *(first.get("args") or ())]
+    containers = pod_spec(manifest)["containers"]
+    image = containers[0].get("image", "")
+    command = command_of(containers[0])
+    why_emptied = ""
+    if saves_nothing(image, command):
+        why_emptied = _SAVES_NOTHING
+    elif store_of(image, command) and not has_data_volume(manifest):
+        why_emptied = "its pods have no volume"
     if workload.target.kind not in KINDS:
         why_no_restart = "no Deployment or StatefulSet would replace this pod"
     elif not may_replace_pods:
@@ -74,11 +68,17 @@ def part_of_workload(workload: Workload, *, may_replace_pods: bool) -> Part:
     return Part(
         name,
         str(replace(workload.target, kind=kind, name=owner)) if kind == "DaemonSet" else name,
-        program=first.get("image", ""),
+        program=image,
         script=script_of(command),
-        store=store_of(first.get("image", ""), command),
+        store=store_of(image, command),
         is_replicated_store=workload.target.kind == "StatefulSet" and replicas(manifest) > 1,
         why_no_restart=why_no_restart,
-        runs_checks=any("exec" in (first.get(probe) or {}) for probe in ("livenessProbe", "readinessProbe")),
-        has_health_check=any(one.get("readinessProbe") for one in pod_spec(manifest)["containers"]),
+        why_emptied=why_emptied,
+        runs_checks=any(map(_has_exec_probe, containers)),
+        has_health_check=any(one.get("readinessProbe") for one in containers),
+        pods=replicas(manifest) if workload.target.kind in KINDS else 1,
     )
+
+
+def _has_exec_probe(container: Object) -> bool:
+    return any("exec" in (container.get(probe) or {}) for probe in ("livenessProbe", "readinessProbe"))

@@ -24,9 +24,10 @@ from forge.fault_run import discard, logs
 from forge.fault_run.callers import Part
 from forge.fault_run.error_lines import ServiceLog
 from forge.fault_run.health import Restart
-from forge.fault_run.parts import part_of_service, part_of_workload, store_of
+from forge.fault_run.parts import part_of_service, part_of_workload
 from forge.fault_run.reset import LabFacts, LabSurvey, ResetMethod, survey_of
 from forge.fault_run.stale_lab import failed_services_error
+from forge.fault_run.stores import store_of
 from forge.fault_run.survey import NewerFiles, admit, find_facts, images_with_mounted_edits, newer_files
 from forge.fault_run.workloads import (
     lasting_volumes,
@@ -42,6 +43,7 @@ from forge.plan.faults.records import FaultTarget
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.readiness.lifetimes import completed_services
 from forge.plan.reports.run import RunOutcome
+from forge.plan.reports.status import LabStatus
 from forge.plan.values import Key, Phase, Plan
 from forge.spec.lifetime import Lifetime
 from forge.spec.procfile import is_named_like_a_server
@@ -63,6 +65,7 @@ class Rounds:
         kept_images: The images that are not built again, because only mounted files have changed.
         scripts: The files of `--command`, which are not the code of the services.
         is_halted: True while the sweep has ended services for a reset, and has not started them again yet.
+        check_runs: For each Unix time at which `status` began to run the health checks, when they ended.
     """
 
     def __init__(
@@ -88,6 +91,7 @@ class Rounds:
         self.facts = LabFacts()
         self._running: set[str] = set()  # at the baseline
         self.is_halted = False
+        self.check_runs: dict[float, float] = {}
 
     @property
     def system(self) -> System:
@@ -96,6 +100,20 @@ class Rounds:
     @property
     def survey(self) -> LabSurvey:
         return survey_of(self.facts, may_restart=self._may_restart)
+
+    @property
+    def has_made_lab(self) -> bool:
+        """True if this run created every service, volume and cluster, so that none holds the user's data."""
+        return not self.facts.older
+
+    def status(self) -> LabStatus:
+        """Return the lab's status. That runs its health checks, so the time is noted in `check_runs`."""
+        began = time.time()
+        self.check_runs[began] = math.inf
+        try:
+            return self.lab.status()
+        finally:
+            self.check_runs[began] = time.time()
 
     def presumed_jobs(self) -> Sequence[str]:
         """Return the services that count as jobs only because they had exited with 0 when first seen."""
@@ -349,7 +367,7 @@ class Rounds:
     def policy_restarts(self) -> list[Restart]:
         """Return the last start of each service or pod's container that has crashed, or is still starting."""
         found = []
-        for row in self.lab.status().rows:
+        for row in self.status().rows:
             live = row.live
             is_due = live is not None and live.phase is Phase.STARTING
             if (

@@ -9,12 +9,12 @@ from forge.app.user_folders import folder_in_use, user_folders
 from forge.errors import UsageError
 from forge.fault_run.reset import LabFacts, edited_programs, repeated_jobs, written_volumes
 from forge.fault_run.stale_lab import failure_of
+from forge.fault_run.stores import first_with_data
 from forge.fault_run.workloads import losses_by_step
 from forge.frozen import Frozen
 from forge.host.data_folders import holds_data
 from forge.host.mount_writes import changed_files
 from forge.host.source_folders import is_in_a_database
-from forge.host.written_files import is_scratch
 from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.images.build_inputs import edited_images_in_use
 from forge.plan.readiness.lifetimes import completed_services
@@ -27,15 +27,12 @@ from forge.spec.services import NamedVolume, Service
 from forge.state import past_runs
 
 
-def data_in_memory(service: Service, volumes: Sequence[NamedVolume]) -> str:
-    """Return the path of a service's first tmpfs that may hold data, or "" if it has none.
-
-    A tmpfs at a scratch path, such as /tmp, does not count.
-    """
+def data_in_memory(service: Service, volumes: Sequence[NamedVolume], command: Sequence[str]) -> str:
+    """Return the path of a service's first tmpfs that may hold data, or "" if it has none."""
     paths = [mount.partition(":")[0] for mount in service.tmpfs or ()]
     in_memory = {volume.name for volume in volumes if volume.tmpfs}
     paths += [mount.target for mount in service.volumes if mount.name in in_memory]
-    return next((path for path in paths if not is_scratch(path)), "")
+    return first_with_data(paths, service.image or "", command)
 
 
 def find_facts(prepared: PreparedPlan) -> LabFacts:
@@ -46,15 +43,15 @@ def find_facts(prepared: PreparedPlan) -> LabFacts:
     facts = LabFacts(spec.services, [*written_volumes(spec.services, observed), *sorted(programs)])
     for service in spec.services:
         facts.commands[service.name] = (*(service.entrypoint or ()), *service.arguments)
-        if path := data_in_memory(service, spec.volumes):
+        if path := data_in_memory(service, spec.volumes, facts.commands[service.name]):
             facts.tmpfs[service.name] = path
+    images = {service.name: service.image or "" for service in spec.services}
     for key, live in programs.items():
         if live.is_active and key.kind == "service":
             facts.running.add(key.name)
         # The running container may still have a tmpfs that an edit has since removed from forge.yaml.
-        for path in live.tmpfs:
-            if not is_scratch(path):
-                facts.tmpfs[key.name] = path
+        if path := first_with_data(live.tmpfs, images.get(key.name, ""), facts.commands.get(key.name, ())):
+            facts.tmpfs[key.name] = path
     if any(live.is_active for live in programs.values()):
         facts.exited = {one.name for one in spec.services if _has_exited(Key("service", one.name), prepared)}
     for key, desired in prepared.desired_state.resources.items():

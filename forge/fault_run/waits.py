@@ -297,7 +297,7 @@ class Judge:
         ForgeError if the status cannot be read.
         """
         asked_at = time.time()
-        status = self._lab.status()
+        status = self._rounds.status()
         self.last_status = status
         if not self.has_met_a_fault:
             self._silent |= health.silent_services(status)

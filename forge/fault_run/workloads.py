@@ -7,8 +7,8 @@ from datetime import datetime
 from forge.api import Item, ItemHealth, Lab
 from forge.errors import Unhealthy
 from forge.fault_run.health import Restart
+from forge.fault_run.stores import may_hold_data
 from forge.frozen import Frozen
-from forge.host.written_files import is_scratch
 from forge.plan.faults.records import KINDS, POD, FaultTarget, TargetType
 from forge.plan.objects import Object
 from forge.plan.reports.status import WorkloadStatus
@@ -109,6 +109,16 @@ def pod_spec(workload: Object) -> Object:
     return spec
 
 
+def command_of(container: Object) -> list[str]:
+    return [*(container.get("command") or ()), *(container.get("args") or ())]
+
+
+def has_data_volume(workload: Object) -> bool:
+    """Return True if a workload's pods have a volume to which they can save data."""
+    has_claims = bool(workload["spec"].get("volumeClaimTemplates"))
+    return has_claims or any(one.keys().isdisjoint(_ALWAYS_READ_ONLY) for one in _data_volumes(workload))
+
+
 def loss_when_scaled_down(workload: Object) -> str:
     """Describe the data that is deleted when a workload is scaled to zero, or return ""."""
     retention = workload["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
@@ -186,7 +196,8 @@ def _data_volumes(workload: Object) -> list[Object]:
     pod = pod_spec(workload)
     written = set()
     for container in pod["containers"]:
+        program = (container.get("image", ""), command_of(container))
         for mount in container.get("volumeMounts") or ():
-            if not mount.get("readOnly") and not is_scratch(mount["mountPath"]):
+            if not mount.get("readOnly") and may_hold_data(mount["mountPath"], *program):
                 written.add(mount["name"])
     return [volume for volume in pod.get("volumes") or () if volume["name"] in written]

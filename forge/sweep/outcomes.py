@@ -243,6 +243,7 @@ def of_both_tries(first: Row, second: Row, head_start_s: float) -> Row:
         first,
         requests=first.requests + second.requests,
         failed=first.failed + second.failed,
+        errors=_causes_of_both(first, second),
         notes=tuple(dict.fromkeys((*first.notes, *second.notes))),
         carried_data=second.carried_data or first.carried_data,
         exits=tuple(dict.fromkeys((*first.exits, *second.exits))),
@@ -258,6 +259,11 @@ def of_both_tries(first: Row, second: Row, head_start_s: float) -> Row:
         advice = f"the lab had run {head_start_s:g} s longer before the second"
         advice += "; if replicas join late, raise --rest"
     return replace(both, outcome=Outcome.NOT_JUDGED).with_notes(verdicts_text, advice)
+
+
+def _causes_of_both(first: Row, second: Row) -> str:
+    tries = {"first try": first.errors, "second try": second.errors}
+    return "; ".join(f"{name}: {causes}" for name, causes in tries.items() if causes)
 
 
 def _recovered(row: Row, span: FaultSpan, requests: Sequence[Request], hold_s: float) -> Row:

@@ -188,6 +188,8 @@ def summary_lines(result: SweepResult, hold_s: float) -> Iterator[str]:
     if unexpected:
         flags = dict.fromkeys(f"--expect {row.experiment.label}" for row in unexpected)
         yield f"To accept these outages, add: {' '.join(flags)}"
+    if unrequested := [str(row.experiment) for row in result.rows if row.experiment.is_unrequested]:
+        yield f"Not tried, because they can lose your data: {', '.join(unrequested)}."
     if result.command_for_more:
         yield f"Some faults run only on request. To include them: {result.command_for_more}"
 

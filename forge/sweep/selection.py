@@ -26,6 +26,9 @@ class OptIn(Frozen):
     own_target: str = ""
 
 
+_MAY_LOSE_DATA = OptIn("it can lose your data, so it must be asked for", has_row=True)
+
+
 class Experiment(Frozen):
     """One fault on one target, which a sweep tries in a round and reports as a row of its table.
 
@@ -77,6 +80,11 @@ class Experiment(Frozen):
         """Whether the experiment is skipped only because no argument asks for it."""
         return self.opt_in is not None and self.skip_reason == self.opt_in.reason
 
+    @property
+    def ends_processes(self) -> bool:
+        """Whether the fault kills or stops its target, which loses what that holds in memory."""
+        return any(kind.ends_processes for kind in fault_kinds() if kind.mode == self.fault)
+
     def hold_s(self, usual_s: float, *, is_chosen: bool) -> float:
         """Return how long the fault lasts. *is_chosen* says that the user has passed `--hold`."""
         return usual_s if is_chosen else max(usual_s, self.probe_hold.default_s)
@@ -123,6 +131,22 @@ class Experiment(Frozen):
     def matches(self, pattern: str) -> bool:
         """Return True if the pattern `[FAULT:]TARGET` selects this experiment."""
         return patterns.matches(pattern, self.fault, self.names, self.aliases)
+
+
+def with_kills_opt_in(possible: Sequence[Experiment], expected: Sequence[str]) -> list[Experiment]:
+    """Return the experiments for a system that the sweep did not create, where kills run only on request.
+
+    A pattern in *expected* (`--expect`) that names the kind of fault is such a request too.
+    """
+    experiments = []
+    for experiment in possible:
+        is_expected = any(experiment.is_requested_by(pattern, possible) for pattern in expected)
+        # A fault with a `skip_reason` already needs its exact name.
+        if experiment.ends_processes and not is_expected and not experiment.skip_reason:
+            experiments.append(replace(experiment, opt_in=_MAY_LOSE_DATA))
+        else:
+            experiments.append(experiment)
+    return experiments
 
 
 def select(

@@ -1,7 +1,7 @@
 """List the faults that apply to a running lab, and mark those that would delete data."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from forge.api import Lab, fault_kinds
@@ -9,7 +9,6 @@ from forge.app.faults.kind import FaultKind
 from forge.app.faults.workloads import ANY_POD, replicas
 from forge.app.systems.base import OWN_LAB, Traits
 from forge.app.user_folders import user_folders
-from forge.fault_run.survey import data_in_memory
 from forge.fault_run.workloads import (
     Workload,
     list_items,
@@ -24,7 +23,7 @@ from forge.plan.faults.records import KINDS, POD, FaultMode, TargetType
 from forge.plan.values import Phase
 from forge.spec.lifetime import Lifetime
 from forge.spec.model import Cluster
-from forge.spec.services import NamedVolume, Service
+from forge.spec.services import Service
 from forge.sweep.nodes import of_nodes
 from forge.sweep.probe_times import probe_hold
 from forge.sweep.selection import Experiment, OptIn
@@ -35,7 +34,10 @@ _PAUSES_FOREIGN_PODS = OptIn(_SHARED_CLUSTER, has_row=False)
 
 
 def list_experiments(
-    lab: Lab, has_nodes: Callable[[str], bool] = lambda _: False, traits: Traits = OWN_LAB.traits
+    lab: Lab,
+    has_nodes: Callable[[str], bool] = lambda _: False,
+    traits: Traits = OWN_LAB.traits,
+    tmpfs: Mapping[str, str] | None = None,
 ) -> list[Experiment]:
     """Return every fault and target that a sweep could try on the running lab.
 
@@ -43,6 +45,7 @@ def list_experiments(
 
     Args:
         has_nodes: Tells whether Forge can reach the nodes of an existing cluster, given its name.
+        tmpfs: The path of the tmpfs in which a service keeps data, by its name.
     """
     spec = lab.spec()
     services = {one.name: one for one in spec.services if spec.lifetimes[one.name] is not Lifetime.JOB}
@@ -59,9 +62,10 @@ def list_experiments(
     experiments: list[Experiment] = []
     for service in sorted(running, key=lambda service: dependents[service.name]):
         label = f"service/{service.name}" if service.name in ambiguous else service.name
-        experiments += _of_service(service, spec.volumes, label, has_twin=images[service.image] > 1)
+        path = (tmpfs or {}).get(service.name, "")
+        experiments += _of_service(service, label, path, has_twin=images[service.image] > 1)
     if not spec.clusters:
-        return _with_kills_opt_in(experiments, traits)
+        return experiments
 
     items = list_items(lab)
     workloads = running_workloads(lab, items)
@@ -82,16 +86,7 @@ def list_experiments(
             experiments += _of_cluster(
                 cluster.id, cluster.id if cluster.name in ambiguous else cluster.name, own
             )
-    return _with_kills_opt_in(experiments, traits)
-
-
-def _with_kills_opt_in(experiments: Sequence[Experiment], traits: Traits) -> list[Experiment]:
-    """Return the experiments, with those that kill processes set to run only on request, if they must."""
-    if not traits.why_kills_are_opt_in:
-        return list(experiments)
-    opt_in = OptIn(traits.why_kills_are_opt_in, has_row=True)
-    kills = {kind.mode.value for kind in fault_kinds() if kind.ends_processes}
-    return [replace(one, opt_in=opt_in) if one.fault in kills else one for one in experiments]
+    return experiments
 
 
 def foresee_experiments(lab: Lab) -> list[Experiment] | None:
@@ -105,7 +100,7 @@ def foresee_experiments(lab: Lab) -> list[Experiment] | None:
         return None
     experiments: list[Experiment] = []
     for service in spec.services:
-        experiments += _of_service(service, spec.volumes, service.name, has_twin=False)
+        experiments += _of_service(service, service.name, "", has_twin=False)
     return experiments
 
 
@@ -123,16 +118,13 @@ def _kinds(target: TargetType) -> list[FaultKind]:
     return [kind for kind in fault_kinds() if target in kind.swept]
 
 
-def _of_service(
-    service: Service, volumes: Sequence[NamedVolume], label: str, *, has_twin: bool
-) -> Iterator[Experiment]:
+def _of_service(service: Service, label: str, tmpfs: str, *, has_twin: bool) -> Iterator[Experiment]:
     """Yield an experiment for each kind of fault that a sweep tries on one service.
 
-    If the service keeps data in a tmpfs, a kill would delete that data, so it gets a `skip_reason`.
+    If the service keeps data in a *tmpfs*, a kill would delete that data, so it gets a `skip_reason`.
     """
-    path = data_in_memory(service, volumes)
     for kind in _kinds(TargetType.SERVICE):
-        loss = f"it would delete the data in the tmpfs at {path}" if path and kind.ends_processes else ""
+        loss = f"it would delete the data in the tmpfs at {tmpfs}" if tmpfs and kind.ends_processes else ""
         target = f"service/{service.name}"
         yield Experiment(
             kind.mode.value, target, label, loss, aliases=service.aliases or (), has_twin=has_twin

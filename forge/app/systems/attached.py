@@ -63,9 +63,7 @@ class _Attached:
 class ComposeProject(_Attached):
     """A Compose project that the user runs. Compose may replace any of its containers at any time."""
 
-    traits = replace(
-        _TRAITS, why_kills_are_opt_in="a kill runs its entrypoint again on your data, so it must be asked for"
-    )
+    traits = _TRAITS
 
     def require_selected(self) -> None:
         self._attachment.require_project(os.environ.get(PROJECT_VARIABLE, ""))
@@ -104,11 +102,7 @@ class ComposeProject(_Attached):
 class KindCluster(_Attached):
     """A kind cluster that the user has created. Its targets are workloads, and it has no services."""
 
-    traits = replace(
-        _TRAITS,
-        kills_on_nodes=True,
-        why_kills_are_opt_in="a kill replaces your pods, so it must be asked for",
-    )
+    traits = replace(_TRAITS, kills_on_nodes=True)
 
     def require_selected(self) -> None:
         pass

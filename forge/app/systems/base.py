@@ -20,7 +20,6 @@ class Traits(Frozen):
         keeps_addresses: A service comes back from a restart at the same address and host ports.
         has_ordered_ports: The ports of a service are in the order in which the user wrote them.
         kills_on_nodes: Pods are killed through their nodes, although Forge did not create the cluster.
-        why_kills_are_opt_in: Why a sweep kills only on request, or empty if it kills by default.
         why_no_disk_faults: Why disk faults are refused, or empty if they work.
     """
 
@@ -28,7 +27,6 @@ class Traits(Frozen):
     keeps_addresses: bool
     has_ordered_ports: bool
     kills_on_nodes: bool = False
-    why_kills_are_opt_in: str = ""
     why_no_disk_faults: str = ""
 
 

@@ -107,15 +107,15 @@ def sweep(
 ) -> None:
     """Find single points of failure, without writing a test.
 
-    Pauses, partitions and kills each service, workload and cluster in turn while it sends requests. A
-    killed service runs its entrypoint again. Without --restart, only a lab that the sweep made itself is
-    reset between faults. After `attach`, it kills only if an argument such as 'kill:*' asks for that, and
-    --restart restarts only what a fault has left broken. Exits
-    with 6 after an outage that is not expected, or if the lab does not recover.
+    Pauses, partitions and kills each service, workload and cluster in turn while it sends requests. Unless
+    the sweep created the lab, it resets nothing between faults, and kills only if an argument or --expect
+    names that fault, as 'kill:*' does. After `attach`, --restart restarts only what a fault has left broken.
+    Exits with 6 after an outage that is not expected, or if the lab does not recover.
 
     \b
     Examples:
       praxis-forge fault sweep --url http://127.0.0.1:8080/
+      praxis-forge fault sweep '*' 'kill:*' --url http://127.0.0.1:8080/
       praxis-forge fault sweep --url https://web/cart -k -H @headers.txt -d item=1
       praxis-forge fault sweep --command ./check.sh --hold 30s --expect proxy
     """

@@ -102,6 +102,7 @@ class ContainerInfo(Frozen):
         image_volumes: The paths that its image declares with VOLUME.
         declared_ports: The TCP ports that it publishes whenever it runs. An automatic host port is 0.
         pod: The id of the Podman pod that it is in, or "".
+        check_runs: The start and the end of the engine's last few runs of its health check.
     """
 
     id: str
@@ -128,6 +129,7 @@ class ContainerInfo(Frozen):
     image_volumes: tuple[str, ...] = ()
     declared_ports: tuple[PublishedPort, ...] = ()
     pod: str = ""
+    check_runs: tuple[tuple[float, float], ...] = field(default=(), compare=False)
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> ContainerInfo:
@@ -165,6 +167,7 @@ class ContainerInfo(Frozen):
             image=raw["Config"].get("Image") or "",
             image_volumes=tuple(raw["Config"].get("Volumes") or ()),
             pod=raw.get("Pod") or "",
+            check_runs=_check_runs(state),
             manifest=_manifest(raw.get("ImageManifestDescriptor") or {}),
         )
 
@@ -249,6 +252,11 @@ def _restart_policy(policy: Mapping[str, Any]) -> str:
     name: str = policy.get("Name") or "no"
     limit = policy.get("MaximumRetryCount")
     return f"{name}:{limit}" if limit and name == "on-failure" else name
+
+
+def _check_runs(state: Mapping[str, Any]) -> tuple[tuple[float, float], ...]:
+    runs = (state.get("Health") or {}).get("Log") or ()
+    return tuple((_unix_time(run.get("Start")) or 0.0, _unix_time(run.get("End")) or 0.0) for run in runs)
 
 
 def _manifest(descriptor: Mapping[str, Any]) -> tuple[str, str] | None:

@@ -5,10 +5,12 @@ connection, and the socket tables add the idle ones. The helper deletes its coun
 closes, also if Forge is killed.
 """
 
+import math
 import secrets
+import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import Future, wait
-from dataclasses import field
+from dataclasses import field, replace
 from functools import partial
 
 from forge.frozen import Frozen
@@ -20,13 +22,15 @@ from forge.host.links.addresses import is_outside, network_addresses, run_of, su
 from forge.host.links.refusals import Containers
 from forge.host.links.resets import SOCKET_TABLES
 from forge.plan.faults import links
-from forge.plan.faults.calls import HOST, Call, CallLog, CallSnapshot, Sighting
+from forge.plan.faults.calls import HOST, Call, CallLog, CallSnapshot, CheckRuns, Sighting
 from forge.plan.network import sockets
 from forge.plan.values import Key
 from forge.probes.exemption import PROBE_PORTS
 from forge.threads import in_background, parallel_map
 
 _WORKERS = 8
+_KILL_S = 2.0
+"""How long an engine may need to end a health check that has timed out."""
 
 
 class _Reading(Frozen):
@@ -92,10 +96,12 @@ class ContainerCallWatch:
         self._closing: list[Future[None]] = []
         self._last_owners: dict[str, str] = {}
         self._log = CallLog()
+        self._clock_lead_s = 0.0
 
     def start(self) -> None:
         """Start the helpers, and wait until they count. Raises UsageError FG0826."""
         NFT.ensure(self._engine)
+        self._clock_lead_s = self._engine.measure_clock()
         containers = self._containers()
         self._last_owners = self._owners(containers)
         self._follow(containers)
@@ -119,7 +125,12 @@ class ContainerCallWatch:
                 unobserved.setdefault(name, reading.error)
             elif name not in unobserved:
                 listening[name] = frozenset(sockets.listening_ports(reading.sockets))
-        return self._log.add(sightings, listening, unobserved)
+        checks = {}
+        for end, container in containers:
+            form, *_ = container.health_check.get("Test") or ("NONE",)
+            if end.kind == "service" and end in self._names and form != "NONE":
+                checks[self._names[end]] = check_runs(container, self._clock_lead_s, time.time())
+        return replace(self._log.add(sightings, listening, unobserved), check_runs=checks)
 
     def close(self) -> None:
         for end in list(self._helpers):
@@ -152,6 +163,23 @@ class ContainerCallWatch:
     def _dismiss(self, end: Key) -> None:
         if end in self._helpers:
             self._closing.append(in_background(partial(_Helper.close, self._helpers.pop(end))))
+
+
+def check_runs(container: ContainerInfo, clock_lead_s: float, now: float) -> CheckRuns:
+    """Return when the engine has run a container's health check, on this machine's clock."""
+
+    def seconds(setting: str, default: float) -> float:
+        return float(container.health_check.get(setting) or 0) / 1e9 or default
+
+    ended = tuple((start - clock_lead_s, end - clock_lead_s) for start, end in container.check_runs)
+    pause_s = seconds("Interval", 30.0)
+    if container.state.health == "starting" and seconds("StartPeriod", 0.0):
+        pause_s = min(pause_s, seconds("StartInterval", 5.0))
+    # The pause begins when the last run has ended, or when the container has started.
+    last_end = max([(container.started_at or 0.0) - clock_lead_s, *(end for _, end in ended)])
+    # An older run would have timed out by now. Podman without systemd makes no run at all.
+    oldest = now - seconds("Timeout", 30.0) - _KILL_S
+    return CheckRuns(ended, (max(last_end + pause_s, oldest), math.inf))
 
 
 def _why_unobservable(container: ContainerInfo | None) -> str:

@@ -14,6 +14,9 @@ from forge.plan.faults import records
 HOST: Final = str(records.HOST)
 """The caller that stands for the programs on this machine. A fault takes it as a peer."""
 
+type Period = tuple[float, float]
+"""A start and an end, in Unix seconds."""
+
 
 @dataclass(frozen=True, slots=True, order=True)
 class Call:
@@ -42,17 +45,31 @@ class CallActivity(Frozen):
     is_as_host: bool = False
 
 
+class CheckRuns(Frozen):
+    """When a container engine has run a container's health check.
+
+    Attributes:
+        ended: The last few runs. An engine records a run only once it has ended.
+        unrecorded: The time in which a later run may have been under way.
+    """
+
+    ended: tuple[Period, ...]
+    unrecorded: Period
+
+
 class CallSnapshot(Frozen):
-    """All calls since a watch began, without health checks and a target's calls to itself.
+    """All calls since a watch began, without Forge's probes of a port and a target's calls to itself.
 
     Attributes:
         listening: The ports on which each observed target listens now.
         unobserved: Why the calls to a target cannot be seen now. Its earlier calls stay in `calls`.
+        check_runs: The runs of each health check that a container engine makes by itself.
     """
 
     calls: Mapping[Call, CallActivity] = field(default_factory=dict)
     listening: Mapping[str, frozenset[int]] = field(default_factory=dict)
     unobserved: Mapping[str, str] = field(default_factory=dict)
+    check_runs: Mapping[str, CheckRuns] = field(default_factory=dict)
 
 
 def combined(parts: Iterable[CallSnapshot]) -> CallSnapshot:
@@ -63,6 +80,7 @@ def combined(parts: Iterable[CallSnapshot]) -> CallSnapshot:
             {**whole.calls, **part.calls},
             {**whole.listening, **part.listening},
             {**whole.unobserved, **part.unobserved},
+            {**whole.check_runs, **part.check_runs},
         )
     return whole
 

@@ -45,6 +45,7 @@ def test_a_pass_lists_what_it_has_not_tested():
         "Not tested: web -> cache (never called; use a --url or a --command that needs it).",
         "Not tested: worker -> db (it did not call again).",
         "Not tested: the API server of dev (try `praxis-forge fault partition WORKLOAD --peer dev/api`).",
+        "Running, but not seen to recover: cache, worker.",
         (
             "The tested callers recovered by themselves. Hangs, lost work and start-up order were not tested. "
             "Connection resets were tested, and a restart was not: drill --stop"
@@ -66,7 +67,7 @@ def test_a_pass_with_stop_says_what_was_restarted(second, ending):
 @pytest.mark.parametrize(
     ("why_not", "expected"),
     [
-        ("", "stops and starts db. Data that is held only in memory will be lost."),
+        ("", "stops and starts db."),
         ("it keeps data in a tmpfs", "db is not stopped, because it keeps data in a tmpfs."),
     ],
 )
@@ -74,6 +75,72 @@ def test_a_drill_first_says_what_it_will_stop(why_not, expected):
     result = drilled(Round([WEB]), graph("web>db", part("db", why_no_restart=why_not)))
     _, line = opening_lines(result, [] if why_not else [result.rows[0].target], 5)
     assert expected in line
+    assert "empty" not in line
+
+
+@pytest.mark.parametrize("outage", [Outage.STOP, Outage.SECOND_REFUSAL])
+def test_a_store_that_saves_nothing_is_named_before_and_after_its_stop(outage):
+    calls = graph("web>db", part("db", why_emptied="it saves nothing to disk"))
+    targets, _ = choose_targets(calls, [], [])
+    result = DrillResult([judged(Round([WEB]), Round([WEB], outage=outage), target=targets[0])], graph=calls)
+    is_stopped = outage is Outage.STOP
+    opening = "\n".join(opening_lines(result, targets if is_stopped else [], 5))
+    assert ("db will come back empty, because it saves nothing" in opening) == is_stopped
+    assert ("db came back empty" in said(result)) == is_stopped
+    assert drill_json(result)["targets"][0]["cameBackEmpty"] == is_stopped
+
+
+@pytest.mark.parametrize(
+    ("calls", "web", "erring", "expected"),
+    [
+        pytest.param(graph("web>db"), WEB, (), [], id="everything was seen"),
+        pytest.param(graph("web>db", part("beat")), WEB, (), ["beat"], id="a service that calls nobody"),
+        pytest.param(graph("web>db-1 web>db-2"), WEB, (), ["db-2"], id="a replica of the target"),
+        pytest.param(
+            graph("web-1>db web-2>db"),
+            replace(WEB, absent_replicas=("web-2",)),
+            (),
+            ["web-2 (no new call to db)"],
+            id="a replica of a server",
+        ),
+        pytest.param(
+            graph("web>db", part("web", pods=3)),
+            WEB,
+            (),
+            ["each of the 3 pods of web (their calls are seen as one)"],
+            id="the pods of a Deployment",
+        ),
+        pytest.param(
+            graph("web>db"),
+            WEB,
+            ("web",),
+            ["web (it connected again, but logs errors even without an outage)"],
+            id="a caller whose errors say nothing",
+        ),
+    ],
+)
+def test_a_pass_names_what_it_did_not_see_recover(calls, web, erring, expected):
+    (target,), _ = choose_targets(calls, [], [])
+    result = DrillResult([judged(Round([web]), target=target)], graph=calls, always_erring=erring)
+    assert (result.passes, drill_json(result)["notSeenToRecover"]) == (True, expected)
+
+
+@pytest.mark.parametrize(
+    ("worker", "expected"),
+    [
+        (
+            replace(AWAY, ends_with_error=True),
+            "Its last log line is a connection error, so it is probably broken.",
+        ),
+        (replace(BACK, keeps_failing=True), "worker keeps logging errors after db refused connections."),
+        (replace(POLLER, has_only_checks=True), "worker was not seen apart from its health check after db"),
+    ],
+)
+def test_a_doubt_says_what_the_caller_did(worker, expected):
+    result = drilled(Round([WEB, replace(worker, errors=("worker | NOGROUP",))]))
+    assert not result.passes
+    for words in (expected, "worker | NOGROUP", "`restart worker`", "--skip worker@db"):
+        assert words in said(result)
 
 
 def test_a_dependency_without_a_port_gets_no_advice_that_cannot_be_followed():

@@ -73,7 +73,7 @@ def test_a_worker_that_quits_at_an_orderly_close_is_a_finding(tmp_path):
             1,
             1,
         )
-        assert output.index("only in memory will be lost") < output.index("TARGET")
+        assert output.index("stops and starts store") < output.index("TARGET")
         assert "worker never recovered after store was stopped and started again" in output
 
 

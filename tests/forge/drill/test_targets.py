@@ -6,6 +6,8 @@ import pytest
 
 from forge.drill.targets import choose_targets, spared_pairs
 from forge.errors import UsageError
+from forge.fault_run.callers import call_graph
+from forge.plan.faults.calls import Call, CallActivity, CallSnapshot
 from tests.forge.fault_run.graphs import graph, part
 
 SHOP = graph(
@@ -86,3 +88,24 @@ def test_callers_at_one_port_of_this_machine_are_spared_only_together():
         spared_pairs(calls, ["worker@db"])
     (db,), _ = choose_targets(calls, [], [], spared_pairs(calls, ["worker@db", "host@db"]))
     assert (db.peers, db.spares_host) == (("service/web",), True)
+
+
+@pytest.mark.parametrize(
+    ("calls", "listening", "callers"),
+    [
+        pytest.param(
+            ["web>db"], ["db", "cache"], {"db": ("web", "worker"), "cache": ("worker",)}, id="silent"
+        ),
+        pytest.param(["web>db"], ["db"], {"db": ("web", "worker")}, id="one dependency has no port"),
+        pytest.param(["web>db"], ["db", "cache", "worker"], {"db": ("web",)}, id="it is an idle server"),
+        pytest.param(
+            ["web>db", "worker>cache"], ["db", "cache"], {"db": ("web",), "cache": ("worker",)}, id="seen"
+        ),
+    ],
+)
+def test_a_service_that_neither_listens_nor_calls_is_a_caller_of_its_dependencies(calls, listening, callers):
+    parts = [part("web"), part("db"), part("cache"), part("worker", depends_on=("db", "cache", "migrate"))]
+    activity = {Call(*text.split(">"), 80): CallActivity() for text in calls}
+    look = CallSnapshot(activity, dict.fromkeys(listening, frozenset({80})))
+    targets, _ = choose_targets(call_graph(parts, look, look), [], [])
+    assert {target.label: target.callers for target in targets} == callers

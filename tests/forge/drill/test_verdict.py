@@ -80,6 +80,17 @@ def judged(*rounds, target=DB):
             Round([WEB, replace(POLLER, has_called_during=True, has_returned=True)]),
             Round([WEB, replace(POLLER, has_returned=True)], outage=Outage.STOP),
         ),
+        row(
+            "only a health check may have called since",
+            "not-judged: recovered not-judged",
+            Round([WEB, replace(POLLER, has_only_checks=True)]),
+        ),
+        row(
+            "a consumer that fails for good stays in doubt",
+            "not-judged: recovered not-judged",
+            Round([WEB, replace(BACK, keeps_failing=True)]),
+            Round([WEB, BACK]),
+        ),
         row("nobody calls again", "skipped: not-tested", Round([OCCASIONAL])),
         row("nobody meets the refusal", "skipped: not-tested", Round([WEB], has_hit=False)),
         row("one refusal of two is met", "recovered: recovered", Round([WEB]), Round([WEB], has_hit=False)),

@@ -12,4 +12,4 @@ from forge.spec.services import NamedVolume, Service
 def test_a_named_volume_in_memory_counts_as_a_tmpfs(mount, path):
     volumes = [NamedVolume(name="memory", tmpfs="size=1m"), NamedVolume(name="disk")]
     service = Service.model_validate({"name": "db", "image": "x", "volumes": [mount]})
-    assert data_in_memory(service, volumes) == path
+    assert data_in_memory(service, volumes, ()) == path

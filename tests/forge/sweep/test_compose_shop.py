@@ -151,7 +151,7 @@ def test_a_running_and_edited_lab_has_the_same_rows_and_is_mended_as_the_sweep_s
     forge("up")
     for file in [forge.folder / "nginx.conf", *forge.folder.glob("app/*.py")]:
         file.write_text(file.read_text() + "# edited\n")
-    output, outcomes = sweep(forge, "--url=http://balancer/", "--recovery=10s")
+    output, outcomes = sweep(forge, "*", "kill:*", "--url=http://balancer/", "--recovery=10s")
     assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == OUTAGES
     assert "had changed" not in output
     forge(*re.search("To fix it, run `praxis-forge (.*)`", output)[1].split())

@@ -1,6 +1,8 @@
 """A sweep restarts only on request, and discards only what it has created."""
 
 import json
+import re
+import shlex
 
 import httpx
 import pytest
@@ -99,6 +101,21 @@ def test_a_partition_that_only_spares_the_requests_is_no_evidence(tmp_path):
                 assert_survives("a", "a")
             assert_survives("a", "b")  # the request does not need it
             assert_survives("proxy", "proxy")  # it answers 502, but only because the fault cut its traffic
+
+
+@pytest.mark.slow
+def test_a_lab_that_you_started_keeps_its_memory_until_you_run_the_printed_command(tmp_path):
+    store = {"name": "store", "command": ["sh", "-c", "echo started >>starts; exec sleep 600"], "job": False}
+    with embedded_lab(tmp_path, {"services": [store]}, {}) as forge:
+        forge("up")
+        rows, done = sweep_rows(forge, *QUICK[:-1], "--command=true", "--skip=partition:*")
+        assert (done.returncode, rows["kill:store"]["outcome"]) == (0, "skipped")
+        assert re.search('name="kill:store"[^>]*>\\s*<skipped', (tmp_path / "report/junit.xml").read_text())
+        assert "Not tried, because they can lose your data: kill:store." in done.stdout
+        assert (tmp_path / "starts").read_text().split() == ["started"]
+
+        forge(*shlex.split(re.search("To include them: praxis-forge (.*)", done.stdout)[1]))
+        assert (tmp_path / "starts").read_text().split() == ["started"] * 2
 
 
 def add_services(folder, *services):

@@ -62,7 +62,9 @@ def forge(docker, kind, tmp_path_factory):
 
 
 def test_three_replicas_survive_the_loss_of_one(forge):
-    rows, _ = sweep_rows(forge, f"--url={forge.url}", "--hold=8s", "web", "kill:db", "partition:dev")
+    rows, _ = sweep_rows(
+        forge, f"--url={forge.url}", "--hold=8s", "web", "kill:web", "kill:db", "partition:dev"
+    )
     outcomes = {name: row["outcome"] for name, row in rows.items()}
     assert outcomes.pop(f"pause:{WEB}") == "recovered"  # its readiness probe takes it out
     assert outcomes.pop(f"kill:{WEB}") in ("unaffected", "recovered")

@@ -68,7 +68,9 @@ def test_a_fault_on_a_workload_without_a_running_pod_is_no_evidence(forge):
 def test_replicas_are_no_single_point_of_failure_and_keep_their_pods(forge):
     with open_lab(forge.folder, runtime="embedded") as lab:
         before = pods(lab)
-        rows, done = sweep_rows(forge, "--url=http://web/", "--expect=dev", f"--expect={WEB}")
+        rows, done = sweep_rows(
+            forge, "--url=http://web/", "--expect=stop:dev", f"--expect={WEB}", "*", "kill:*"
+        )
         assert len(pods(lab) & before) == 2
     assert rows.pop("partition:dev")["outcome"] == "skipped"
     assert rows.pop("stop:dev")["outcome"] == "down"

@@ -10,7 +10,14 @@ from forge.sweep.estimate import estimated_s, replica_advice
 from forge.sweep.outcomes import Outcome, Row, SweepResult, with_remarks
 from forge.sweep.probe_times import ProbeHold, probe_hold
 from forge.sweep.report import summary_lines
-from forge.sweep.selection import Experiment, OptIn, pods_left_out, requests_for_more, select
+from forge.sweep.selection import (
+    Experiment,
+    OptIn,
+    pods_left_out,
+    requests_for_more,
+    select,
+    with_kills_opt_in,
+)
 from tests.forge.sweep.test_decisions import by_name, service
 
 
@@ -79,6 +86,34 @@ def test_refusals_and_lone_pods_must_be_named(only, expected, left_out):
 def test_nodes_must_be_named(only, expected):
     node = on("dev/node/dev-worker", kind_to_name="node")
     assert [one.label for one in select([on("db"), on("db", "kill"), node], only, [], [])][-1] == expected
+
+
+ON_YOUR_LAB = [
+    on("db"),
+    on("db", "kill"),
+    on("web", "kill"),
+    on("cache", "kill", skip_reason="it has a tmpfs"),
+    on("dev", "stop"),
+]
+
+
+@pytest.mark.parametrize(
+    ("only", "expected", "run", "more"),
+    [
+        ([], [], "pause:db", "kill:* stop:*"),
+        (["db"], ["db"], "pause:db", "kill:db"),
+        (["*:*"], ["*"], "pause:db", "kill:* stop:*"),
+        ([], ["kill:db"], "pause:db kill:db", "kill:* stop:*"),
+        (["web"], ["kill:db"], "", "kill:web"),
+        (["kill:*"], [], "kill:db kill:web", ""),
+        (["kill:cache"], [], "kill:cache", ""),
+        ([], ["kill:*", "stop:dev"], "pause:db kill:db kill:web stop:dev", ""),
+    ],
+)
+def test_a_sweep_of_your_lab_kills_only_what_names_the_fault(only, expected, run, more):
+    possible = with_kills_opt_in(ON_YOUR_LAB, expected)
+    assert " ".join(str(one) for one in select(possible, only, [], expected) if not one.skip_reason) == run
+    assert " ".join(requests_for_more(possible, only, [])) == more
 
 
 def test_an_argument_keeps_its_meaning_in_a_namespace_called_node():

@@ -20,7 +20,7 @@ def test_a_service_that_does_not_listen_after_a_fault(tmp_path, monkeypatch, at_
     lab.write(file("name: a, ports: [{host: 18080, container: 80}]"))
     lab.up()
     api = SimpleNamespace(status=lambda: status(lab.lab, print, lab.request), masker=lambda: str)
-    rounds = SimpleNamespace(lab=api, facts=LabFacts())
+    rounds = SimpleNamespace(lab=api, status=api.status, facts=LabFacts())
     judge = Judge(rounds, SimpleNamespace(_sender=None), Timing(1, 1, 1, 1))
     monkeypatch.setattr(FakeHost, "listeners", lambda *_: at_first)
     assert judge.ailments() == []

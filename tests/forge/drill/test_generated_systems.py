@@ -1,0 +1,46 @@
+"""A drill gives no wrong verdict on generated systems whose bugs are known."""
+
+import json
+
+import pytest
+
+from tests.forge.attach.test_recovery import PYTHON, attached  # noqa: F401 - a fixture
+from tests.forge.drill import generated_systems
+from tests.forge.drill.generated_systems import SOURCE, draw_system
+from tests.forge.kit.drilled import drill
+from tests.forge.kit.sweeps import embedded_lab
+from tests.kit.repeats import some_of
+
+pytestmark = pytest.mark.long
+
+
+def assert_right_verdict(forge, system):
+    output, _ = drill(forge, check=None, flags=system.flags)
+    report = json.loads((forge.folder.parent / "drill-report/drill.json").read_text())
+    struck = generated_systems.struck_callers(system, forge)
+    assert generated_systems.wrong_verdicts(report, struck) == [], output
+    if not struck:
+        # A silent worker counts as a caller of all that it depends on, also of a store that it never uses.
+        unused = {
+            (one.name, store) for one in system.callers for store in one.depends_on if store != one.store
+        }
+        missed = [pair for pair in report["pairs"] if pair["outcome"] not in ("recovered", "not-tested")]
+        assert {(pair["caller"], pair["dependency"]) for pair in missed} <= unused, output
+        assert report["passed"] or missed, output
+
+
+@pytest.mark.parametrize("seed", some_of(range(40)))
+def test_processes(tmp_path, seed):
+    system = draw_system(seed)
+    spec = {"services": generated_systems.lab_services(system)}
+    with embedded_lab(tmp_path / "lab", spec, {"program.py": SOURCE}) as forge:
+        forge("up")
+        assert_right_verdict(forge, system)
+
+
+@pytest.mark.docker
+@pytest.mark.parametrize("seed", some_of(range(20)))
+def test_a_compose_project(attached, seed):  # noqa: F811
+    system = draw_system(seed)
+    with attached(**generated_systems.compose_services(system, PYTHON)) as project:
+        assert_right_verdict(project, system)
