@@ -136,7 +136,7 @@ def take_down(lab: GridLab, console: Console, *, quiet: bool) -> None:
         return
     console.print("taking the lab down")
     try:
-        lab.forge.run_attached("down", quiet=quiet)
+        lab.forge.run_attached("down", "--for-tests", quiet=quiet)
     except ForgeCommandFailed as failed:
         console.print(f"[red]cannot remove the lab completely:[/] {escape(str(failed))}")
         console.print(f"to try again:  {forge_command(lab)} down")

@@ -203,9 +203,11 @@ class Lab:
 
     def down(self, *, volumes: bool = False, on_event: OnEvent | None = None) -> None:
         """Remove the lab, as `praxis-forge down` does. Named volumes stay, unless *volumes* asks for `-v`."""
+        self._take_down(Retention(deletes_declared=volumes), on_event)
+
+    def _take_down(self, retention: Retention, on_event: OnEvent | None = None) -> None:
         self._lab.reject_attachment("remove a lab")
         self.close()
-        retention = Retention(deletes_declared=volumes)
         self._runner.apply(
             lambda listener, cancel, options: down.down(
                 self._lab, listener, cancel, parallel=options.parallel, request=options, retention=retention

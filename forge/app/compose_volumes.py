@@ -7,7 +7,7 @@ some existing volumes lack that label, so the names are also recorded with the l
 """
 
 import os
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING
 from forge.app.lab import LocatedLab
 from forge.errors import ForgeError, UsageError
 from forge.plan.compose.compose_volumes import second_name_rejection, sharing_warning
-from forge.plan.services.volumes import UNKNOWN_NAME, is_named_volume
-from forge.plan.values import Key, Observed
+from forge.plan.services.volumes import UNKNOWN_NAME, has_test_suffix, is_named_volume
+from forge.plan.values import Desired, Key, Observed
 from forge.spec.problems import ConfigErrors
 from forge.state import kept_data
+from forge.state.model import State
 from forge.state.overrides import read_overrides
 
 if TYPE_CHECKING:
@@ -42,22 +43,35 @@ def held_names(lab: LocatedLab, observed: Mapping[Key, Observed]) -> dict[str, s
             held[key.name] = {live.compose_name}
         elif key.name in in_this_lab:
             held[key.name] = in_this_lab[key.name]
-        elif earlier := next((one for one in records if one.made_by.get(live.id) == live.made_by), None):
-            held[key.name] = earlier.compose_names.get(key.name) or {UNKNOWN_NAME}
+        elif earlier := next((one.volumes[live.id] for one in records if one.has(live)), None):
+            held[key.name] = set(earlier.compose_names) or {UNKNOWN_NAME}
         else:
             held[key.name] = {UNKNOWN_NAME}
     return held
 
 
+def meant_names(loaded: Loaded, planned: Mapping[Key, Desired], state: State | None) -> dict[str, str]:
+    """Return the Compose name of each planned volume, except those that tests made beside kept data."""
+    meant = {}
+    for volume, name in loaded.compose_volume_names.items():
+        wanted = planned.get(Key("volume", volume))
+        if wanted is not None and not has_test_suffix(wanted.name, state.test_suffix if state else None):
+            meant[volume] = name
+    return meant
+
+
 def volume_under_second_name(
-    lab: LocatedLab, loaded: Loaded, observed: Mapping[Key, Observed], note: Callable[[str], None]
+    lab: LocatedLab,
+    loaded: Loaded,
+    meant: Mapping[str, str],
+    observed: Mapping[Key, Observed],
+    note: Callable[[str], None],
 ) -> UsageError | None:
     """Return the error FG0961 if the Compose files now give an existing volume another name, or else None.
 
     Under Docker Compose, the other name would select other data. Some name changes are allowed, and at most
     cause a warning through *note*.
     """
-    meant = loaded.compose_volume_names
     if not meant:
         return None
     with_own_name = _volumes_with_name(loaded)
@@ -87,24 +101,11 @@ def require_recorded_names(lab: LocatedLab) -> None:
 
 
 def record_names(
-    lab: LocatedLab, meant: Mapping[str, str], planned: Collection[Key], observed: Mapping[Key, Observed]
+    lab: LocatedLab, meant: Mapping[str, str], observed: Mapping[Key, Observed]
 ) -> dict[str, set[str]]:
-    """Return, for each *planned* volume, the Docker Compose volume names under which it has been used.
-
-    The result includes this run's name, which *meant* gives for each of the lab's volumes. If an earlier
-    `down` left a record of kept data, the names are also saved there, because that record would otherwise
-    mislead if the state is lost.
-    """
-    used = [volume for volume in meant if Key("volume", volume) in planned]
-    if not used:
-        return {}
-    held = held_names(lab, observed)
-    names = {volume: {meant[volume], *held.get(volume, ())} for volume in used}
-    earlier = kept_data.read(lab.state_dir)
-    if earlier and not names.items() <= earlier.compose_names.items():
-        earlier.compose_names.update(names)
-        kept_data.write(lab.state_dir, earlier)
-    return names
+    """Return the Compose names under which each volume has been used, with the one that is *meant* now."""
+    held = held_names(lab, observed) if meant else {}
+    return {volume: {name, *held.get(volume, ())} for volume, name in meant.items()}
 
 
 def names_to_remember(

@@ -5,7 +5,7 @@ failure and reports what is left.
 """
 
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -20,7 +20,6 @@ from forge.app.compose_project import (
     require_same_project,
     require_services_in_files,
 )
-from forge.app.compose_volumes import names_to_remember
 from forge.app.journal import Journal
 from forge.app.kept_volumes import secret_digests
 from forge.app.lab import DIRECTORY, NAMED_LABS, LocatedLab, now
@@ -31,9 +30,12 @@ from forge.app.reconcile.desired import RuntimeFactories
 from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.suspension import thaw
+from forge.app.reconcile.volumes_for_tests import OPENS_DATA
+from forge.app.resets import jobs_to_reset, volumes_of
 from forge.app.retention import (
     AS_DECLARED,
     Retention,
+    forgotten_volumes,
     remember_kept,
     spared_volumes,
     state_of_kept,
@@ -47,6 +49,7 @@ from forge.errors import ForgeError, UsageError
 from forge.frozen import Frozen
 from forge.host.files import LabFiles
 from forge.plan.data_safety.deletion_policy import CLUSTER_DELETE, DOWN, DeletionPolicy
+from forge.plan.data_safety.losses import has_layers
 from forge.plan.diff import removal
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.order import removal_order
@@ -61,13 +64,8 @@ from forge.spec.compose.choice import NO_FLAGS, as_arguments
 from forge.state import location, past_runs, registry
 from forge.state.lock import remove_if_unused
 from forge.state.model import State
+from forge.state.overrides import restore_after_tests
 from forge.threads import IMPORT_LOCK
-
-_OPENS_DATA = ("secret", "authority")
-"""The resource kinds that `down` keeps whenever it keeps a volume: generated secrets and CAs.
-
-A database in the kept volume may still need its generated password.
-"""
 
 
 class _Removal(Frozen):
@@ -107,7 +105,9 @@ def down(
         return None
     factories = request.factories(lab, state.owner)
     if dry_run:
-        plan, _ = _plan(lab, _with_all_volumes(lab, state, retention), factories, retention=retention)
+        plan, _ = _plan(
+            lab, _with_all_volumes(lab, state, retention), factories, retention=retention, is_preview=True
+        )
         require_services_in_files(lab, plan)
         for one_off in _one_offs(state, factories):
             listener.note(f"{one_off.key}, which `run` has left, is removed too")
@@ -133,7 +133,7 @@ def down(
         state = _with_all_volumes(lab, journal.state, retention)
         plan, observed = _plan(lab, state, factories, retention=retention)
         # The cleanup after `test` skips this check, because it removes only what the test has created.
-        if retention.older is None:
+        if not retention.ends_tests:
             require_services_in_files(lab, plan)
         _announce(lab, state, plan, listener, retention)
         present = {key: record for key, record in state.resources.items() if key in observed}
@@ -142,16 +142,11 @@ def down(
         # they still use.
         for one_off in _one_offs(state, factories):
             delete.one_off(one_off, state.owner, factories.host(state.runtime), DeletionPolicy(DOWN))
-        kept = {change.key: observed[change.key] for change in plan.kept}
-        compose_names = names_to_remember(lab, kept, is_down_v=retention.deletes_declared)
-        unseen = unseen_volumes(lab, state, observed)
+        if state.runtime and not traits_of(state.runtime).has_volumes:
+            for name in forgotten_volumes(lab, state, observed, retention):
+                listener.note(f"forgetting the volume in {name}, which is gone")
         how = _Removal(listener, cancel, parallel, factories, grace_s)
-        outcome = _run(lab, state, plan, observed, how, has_kept_data=bool(plan.kept or unseen))
-        if outcome.is_complete and state.runtime:
-            names = [key.name for key in kept if key.kind == "secret"]
-            secrets = secret_digests(factories.adapters(state.runtime), names)
-            remember_kept(lab, state, plan, observed, compose_names, secrets, unseen=unseen)
-        return plan, outcome
+        return plan, _run(lab, state, plan, observed, how, retention)
 
 
 def _state(lab: LocatedLab, retention: Retention) -> State | None:
@@ -225,37 +220,75 @@ def remove_services(
     *,
     parallel: int = 8,
     dry_run: bool = False,
+    retention: Retention = AS_DECLARED,
     grace_s: float | None = None,
 ) -> tuple[Plan, RunOutcome] | None:
     """`down SERVICE`: remove services with their anonymous volumes. Returns None if there is no state.
 
-    Raises UsageError FG0408 for a name that neither the lab nor forge.yaml has.
+    With `-v`, their named volumes go too, and so do the finished jobs that had prepared them. Raises
+    UsageError FG0408 for a name that neither the lab nor forge.yaml has.
     """
+    if retention.deletes_declared:
+        reject_file_variable(lab)
+        retention = replace(retention, only=volumes_of(lab, names))
     state = lab.store.read()
     if state is None:
-        return None
+        if not retention.deletes_declared:
+            return None
+        return down(lab, listener, cancel, parallel=parallel, dry_run=dry_run, retention=retention)
     require_same_project(lab)
-    selected = services_to_remove(lab, names, [key.name for key in state.resources if key.kind == "service"])
-
-    def is_part(key: Key) -> bool:
-        if key.kind == "volume" and not is_named_volume(key):
-            return key.name.partition("/")[0] in selected
-        return key.kind == "service" and key.name in selected
-
     factories = DEFAULTS.factories(lab, state.owner)
     if dry_run:
-        plan, _ = _plan(lab, state, factories, is_part)
-        listener.plan(plan)
+        plan, _ = _plan_services(lab, state, names, factories, retention, is_preview=True)
+        _announce_services(plan, listener)
         return plan, RunOutcome((), {}, {}, {})
     with lab.locked(state.owner.environment, "praxis-forge down", listener.note, cancel.is_set):
         journal = Journal(lab.store, lab.state(), now)
-        plan, observed = _plan(lab, journal.state, factories, is_part)
-        listener.plan(plan)
+        plan, observed = _plan_services(lab, journal.state, names, factories, retention, is_preview=False)
+        _announce_services(plan, listener)
         present = {key: record for key, record in journal.state.resources.items() if key in observed}
         past_runs.remember(lab.root, completed_services(observed, present))
-        journal.activity.begin(f"down {' '.join(selected)}", len(plan.actions))
+        removed = [action.change.key.name for action in plan.actions if action.change.key.kind == "service"]
+        journal.activity.begin(f"down {' '.join(removed)}", len(plan.actions))
         how = _Removal(listener, cancel, parallel, factories, grace_s)
-        return plan, _remove(lab, journal, plan, observed, DeletionPolicy(DOWN), how)
+        outcome = _remove(lab, journal, plan, observed, DeletionPolicy(DOWN), how)
+        if outcome.is_complete and retention.deletes_declared:
+            remember_kept(lab, journal.state, plan, observed, retention, {})
+        return plan, outcome
+
+
+def _plan_services(
+    lab: LocatedLab,
+    state: State,
+    names: Sequence[str],
+    factories: RuntimeFactories,
+    retention: Retention,
+    *,
+    is_preview: bool,
+) -> tuple[Plan, dict[Key, Observed]]:
+    created = [key.name for key in state.resources if key.kind == "service"]
+    selected = set(services_to_remove(lab, names, created))
+    volumes = retention.only or frozenset()
+
+    def is_part(key: Key) -> bool:
+        if is_named_volume(key):
+            return key in volumes
+        return key.kind in ("service", "volume") and key.name.partition("/")[0] in selected
+
+    if retention.deletes_declared:
+        state = with_earlier_data(lab, state, retention)
+    plan, observed = _plan(lab, state, factories, is_part, retention, is_preview=is_preview)
+    deleted = [action.change.key for action in plan.actions if action.change.key.traits.is_storage]
+    if retention.deletes_declared and deleted:
+        selected |= jobs_to_reset(lab, names, deleted)
+        return _plan(lab, state, factories, is_part, retention, is_preview=is_preview)
+    return plan, observed
+
+
+def _announce_services(plan: Plan, listener: RunListener) -> None:
+    listener.plan(plan)
+    for change in plan.kept:
+        listener.note(f"keeping {change.key}: {change.cause}")
 
 
 def _plan(
@@ -264,11 +297,14 @@ def _plan(
     factories: RuntimeFactories,
     is_part: Callable[[Key], bool] = lambda _: True,
     retention: Retention = AS_DECLARED,
+    *,
+    is_preview: bool = False,
 ) -> tuple[Plan, dict[Key, Observed]]:
     """Plan the removal of the lab's existing resources, and return the plan and the observed resources.
 
     Volumes that *retention* spares are listed as kept instead. *is_part* selects the resources, for a command
-    that removes only a cluster or some services.
+    that removes only a cluster or some services. Only a preview lists the files in containers' layers,
+    because that is slow.
     """
     name = state.owner.environment
     if not state.runtime:
@@ -286,8 +322,11 @@ def _plan(
             proposed.append(replace(change, cause=f"{change.cause}, because {spared[change.key]}"))
         else:
             proposed.append(change)
-    with_keys = _with_keys_kept(proposed, observed, unseen_volumes(lab, state, observed))
-    changes = LossFinder(live, {}, observed).mark(with_keys)
+    older = state.older_than_tests if retention.removes_tests(state) else ()
+    with_keys = _with_keys_kept(proposed, observed, unseen_volumes(lab, state, observed, retention), older)
+    skips_layers = has_layers(state.runtime) and not is_preview
+    inspected = {key: one for key, one in observed.items() if not (skips_layers and key.kind == "service")}
+    changes = LossFinder(live, {}, inspected).mark(with_keys)
     removed = [change for change in changes if change.verb is Verb.REMOVE]
     kept = tuple(change for change in changes if change.verb is Verb.KEEP)
 
@@ -297,14 +336,21 @@ def _plan(
 
 
 def _with_keys_kept(
-    changes: Sequence[Change], observed: Mapping[Key, Observed], unseen: Sequence[str]
+    changes: Sequence[Change], observed: Mapping[Key, Observed], unseen: Sequence[str], older: Collection[Key]
 ) -> Iterator[Change]:
-    """Yield the changes, but keep generated secrets and CA keys beside any kept or *unseen* volume."""
+    """Yield the changes, but keep generated secrets and CA keys beside any kept or *unseen* volume.
+
+    Those that are *older* than a lab of tests stay too. Their volume may have no record, as after a renaming.
+    """
     kept = [change.key for change in changes if change.verb is Verb.KEEP and change.key.traits.is_storage]
     volumes = [*kept, *unseen]
     for change in changes:
-        if volumes and change.key.kind in _OPENS_DATA and not observed[change.key].kept:
+        if change.key.kind not in OPENS_DATA or observed[change.key].kept:
+            yield change
+        elif volumes:
             yield Change(Verb.KEEP, change.key, f"the data in {volumes[0]} may need it")
+        elif change.key in older:
+            yield Change(Verb.KEEP, change.key, "it is older than this test")
         else:
             yield change
 
@@ -355,8 +401,7 @@ def _run(
     plan: Plan,
     observed: dict[Key, Observed],
     how: _Removal,
-    *,
-    has_kept_data: bool,
+    retention: Retention,
 ) -> RunOutcome:
     """Carry out the plan of `down`, and delete the lab's state if nothing is left but kept data.
 
@@ -366,6 +411,7 @@ def _run(
     journal = Journal(lab.store, state, now, required=False)
     journal.begin_operation("down", state.runtime, state.allocation)
     deletions = DeletionPolicy(DOWN)
+    has_kept_data = bool(plan.kept or unseen_volumes(lab, state, observed, retention))
     if not state.runtime:
         state_cleanup.delete_state(lab.store, state.kept, has_kept_data=has_kept_data)
         return RunOutcome((), {}, {}, {})
@@ -386,6 +432,13 @@ def _run(
         journal.end_operation("failed")
         return replace(outcome, skipped=dict.fromkeys(left, "it reappeared while `down` ran"))
     unmerge(lab, state.owner, how.listener.note)
+    # The record comes first. If a kill followed the deletion of the state, nothing would know the kept data.
+    names = [change.key.name for change in plan.kept if change.key.kind == "secret"]
+    remember_kept(
+        lab, state, plan, observed, retention, secret_digests(factories.adapters(state.runtime), names)
+    )
+    if retention.removes_tests(state):
+        has_kept_data |= restore_after_tests(lab.state_dir)
     state_cleanup.delete_state(lab.store, state.kept, has_kept_data=has_kept_data)
     registry.unregister(state.owner.environment_id)
     return outcome

@@ -6,6 +6,7 @@ volume's services got, outside the lab's folder; see forge/state/kept_data.py.
 
 import shlex
 from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from forge.app.reconcile.prepare import PreparedPlan
@@ -15,8 +16,8 @@ from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
-from forge.plan.services.volumes import DEFAULT, is_named_volume
-from forge.plan.values import Key, Observed, Owner, Phase
+from forge.plan.services.volumes import Kept, has_test_suffix, is_named_volume
+from forge.plan.values import Desired, Key, Observed, Owner, Phase
 from forge.spec.lifetime import Lifetime
 from forge.stack.order.service_env import secret_path
 from forge.state import kept_data
@@ -46,6 +47,16 @@ class _Reused(Frozen):
 def rejection(prepared: PreparedPlan, policy: DeletionPolicy, *, takes_over: bool) -> UsageError | None:
     """Return the error FG0879 if the plan mounts a volume that does not fit this folder's lab, or None."""
     up_command = policy.up_command
+    if not (takes_over or policy.deletes_data) and (gone := _gone_volumes(prepared)):
+        return UsageError(
+            "FG0879",
+            f"the data of {', '.join(str(one.key) for one in gone)} is gone",
+            why="\n".join(f"an earlier lab kept it in {one.name}, which no longer exists" for one in gone),
+            hint="`git clean` deletes the embedded runtime's volumes with .forge. Put the folder back from a "
+            f"backup, or start empty with `{up_command} {TAKE_OVER}`. "
+            "`praxis-forge down -v` also forgets it, and deletes the lab's other volumes",
+            changed=False,
+        )
     for volume in _reused(prepared):
         key = volume.live.key
         discard = _discard_advice(prepared, volume)
@@ -70,6 +81,25 @@ def rejection(prepared: PreparedPlan, policy: DeletionPolicy, *, takes_over: boo
                 changed=False,
             )
     return None
+
+
+def _gone_volumes(prepared: PreparedPlan) -> list[Desired]:
+    """Return the embedded volumes that an earlier lab has kept, and that the plan would create anew."""
+    lab, plan = prepared.lab, prepared.plan
+    missing = [plan.desired[key] for key in _volumes(prepared) if key not in prepared.observed]
+    if not missing or traits_of(plan.runtime).has_volumes:
+        return []
+    recorded = prepared.state.resources if prepared.state else {}
+    kept = kept_data.of_lab(lab.state_dir, lab.root, plan.environment, plan.runtime).volumes
+    lab_id = prepared.state.owner.environment_id if prepared.state else ""
+    gone = []
+    for volume in missing:
+        if volume.name not in kept or volume.fingerprint == Kept.UNTIL_DOWN:
+            continue
+        # A sweep deletes the volumes of its own lab between rounds.
+        if kept[volume.name].made_by != lab_id and volume.key not in recorded:
+            gone.append(volume)
+    return gone
 
 
 def _free_name(prepared: PreparedPlan) -> str:
@@ -98,7 +128,7 @@ def _reused(prepared: PreparedPlan) -> Iterator[_Reused]:
         record = next((one for one in records if one.has(live)), None)
         if record is not None:
             given = _given_secrets(prepared, live.key)
-            secrets = {name: one for name, one in record.secrets.get(live.id, {}).items() if name in given}
+            secrets = {name: one for name, one in record.volumes[live.id].secrets.items() if name in given}
             is_elsewhere = record.root != str(lab.root) and not is_gone(record.root)
             is_in_use_here = prepared.state is not None and live.key in prepared.state.resources
             yield _Reused(live, record, secrets, record.root if is_elsewhere and not is_in_use_here else "")
@@ -161,36 +191,27 @@ def record_use(prepared: PreparedPlan, state: State) -> None:
 
     *state* is the lab's state after the run. A volume that tests made for themselves is not recorded.
     """
-    lab, owner, runtime = prepared.lab, state.owner, prepared.plan.runtime
-    kept_by_file = {volume.name for volume in prepared.desired_state.spec.spec.volumes if volume.keep}
-    keys = [key for key in _volumes(prepared) if key in state.resources]
-    if state.test_suffix is not None:
-        keys = [key for key in keys if key.name in kept_by_file]
-    if not keys:
+    lab, owner, plan = prepared.lab, state.owner, prepared.plan
+    used = [plan.desired[key] for key in _volumes(prepared) if key in state.resources]
+    used = [volume for volume in used if not has_test_suffix(volume.name, state.test_suffix)]
+    if not used:
         return
-    earlier = {volume.live.key: volume.record for volume in _reused(prepared)}
-    record = kept_data.of_lab(lab.state_dir, lab.root, owner.environment, runtime)
-    before = record.model_copy(deep=True)
-    adapters = prepared.factories.adapters(runtime)
-    for key in keys:
-        name, live = prepared.plan.desired[key].name, prepared.observed.get(key)
-        made_by = owner.environment_id if live is None else live.made_by
-        secrets = {}
-        if key in earlier:
-            made_by = earlier[key].made_by[name]
-            secrets = earlier[key].secrets.get(name, {})
-        if made_by == owner.environment_id or (key in earlier and made_by in earlier[key].own_ids):
-            record.own_ids.add(made_by)
-        record.names[str(key)] = name
-        record.made_by[name] = made_by
-        record.secrets[name] = secrets | secret_digests(adapters, _given_secrets(prepared, key))
-        record.by_default.discard(name)
-        if prepared.plan.desired[key].fingerprint == DEFAULT:
-            record.by_default.add(name)
-    record.compose_names |= read_overrides(lab.state_dir).volume_names
-    if record != before:
+    record = kept_data.of_lab(lab.state_dir, lab.root, owner.environment, plan.runtime)
+    before = dict(record.volumes)
+    reused = list(_reused(prepared))
+    record.forget([volume.name for volume in used])
+    record.volumes |= {one.live.id: one.record.volumes[one.live.id] for one in reused}
+    adapters = prepared.factories.adapters(plan.runtime)
+    compose_names = read_overrides(lab.state_dir).volume_names
+    for volume in used:
+        key = volume.key
+        new = Observed(key, owner, None, Phase.PRESENT, id=volume.name, made_by=owner.environment_id)
+        live = replace(prepared.observed.get(key, new), fingerprint=volume.fingerprint)
+        secrets = secret_digests(adapters, _given_secrets(prepared, key))
+        record.remember(live, owner.environment_id, secrets, compose_names.get(key.name, ()))
+    if record.volumes != before:
         kept_data.write(lab.state_dir, record)
-        kept_data.disown_others(lab.state_dir, [prepared.observed[key] for key in earlier])
+        kept_data.disown_others(lab.state_dir, [one.live for one in reused])
 
 
 def advise_on_failed_jobs(prepared: PreparedPlan, outcome: RunOutcome, owner: Owner) -> None:
@@ -203,15 +224,18 @@ def advise_on_failed_jobs(prepared: PreparedPlan, outcome: RunOutcome, owner: Ow
     jobs = [key for key in jobs if desired[key].lifetime is not Lifetime.SERVER]
     if not jobs:
         return
-    older = {
-        one.live.key for one in _reused(prepared) if one.record.made_by[one.live.id] != owner.environment_id
-    }
+    older = set()
+    for one in _reused(prepared):
+        if one.record.volumes[one.live.id].made_by != owner.environment_id:
+            older.add(one.live.key)
     for key in _volumes(prepared):
         if key in prepared.observed and prepared.observed[key].made_by != owner.environment_id:
             older.add(key)
     protected = prepared.desired_state.loaded.protected_volumes
     volumes = ", ".join(str(key) for key in sorted(older) if key.name not in protected)
-    for key in jobs if volumes else ():
+    if not volumes:
+        return
+    for key in jobs:
         error = outcome.failed[key]
         advice = f"it may have failed on the data that `down` kept in {volumes}: "
         advice += "to start empty, run `praxis-forge down -v`"

@@ -13,6 +13,7 @@ from forge.app.compose_project import require_same_project
 from forge.app.lab import LocatedLab
 from forge.app.live_services import with_replicas
 from forge.app.reconcile.desired import plan_context
+from forge.app.resets import needed_by
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.up import plan, up
 from forge.errors import ForgeError, UsageError
@@ -66,15 +67,8 @@ def start_needs(
 
 def needed_services(lab: LocatedLab, name: str) -> set[str]:
     """Return the services on which a service depends, directly or through others."""
-    declared = {one.name: one for one in lab.load().environment.spec.services}
-    needed: set[str] = set()
-    pending = list(with_replicas([name], declared))
-    while pending:
-        service = declared.get(pending.pop())
-        further = {one.name for one in service.depends_on} - needed if service else set()
-        needed |= further
-        pending += further
-    return needed & declared.keys()
+    declared = lab.load().environment.spec.services
+    return needed_by(with_replicas([name], [one.name for one in declared]), declared)
 
 
 def _escaped_faults(lab: LocatedLab, service: Key) -> list[Fault]:
@@ -105,12 +99,13 @@ def run(
     state = lab.state()
     services.require_users(state.runtime, one_off.settings)
     factories = request.factories(lab, state.owner)
-    spec = lab.load().environment
+    loaded = lab.load()
+    spec = loaded.environment
     key = services.only(lab, request, [one_off.service]).only[0]
     # `start_needs` has checked this too, but a fault may have begun while the dependencies were starting.
     _reject_to_escape_faults(lab, key)
     context = plan_context(
-        lab, spec, state.runtime, state.allocation, state, factories.adapters(state.runtime)
+        lab, loaded, spec, state.runtime, state.allocation, state, factories.adapters(state.runtime)
     )
     service = service_kind.resolve(spec, context, Desired(key, key.name, "", None)).resource
     if not isinstance(service, ServiceResource):

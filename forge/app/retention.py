@@ -1,21 +1,20 @@
 """Find out which named volumes a `down` deletes, and remember those that it keeps."""
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from forge.app.compose_volumes import names_after_down_v
+from forge.app.compose_volumes import names_after_down_v, names_to_remember
 from forge.app.lab import LocatedLab
 from forge.errors import ForgeError
 from forge.frozen import Frozen
 from forge.plan.runtimes import traits_of
 from forge.plan.services.volumes import (
-    DEFAULT,
-    DISPOSABLE,
-    KEEP,
+    Kept,
     VolumeClaims,
+    has_test_suffix,
     is_named_volume,
     retention_at_down,
     retention_of,
@@ -28,20 +27,32 @@ from forge.state.model import State
 
 
 class Retention(Frozen):
-    """Says which named volumes a `down` deletes. By default, those with `keep: false`, and those of tests.
+    """Says which named volumes a `down` deletes.
+
+    By default, those are the ones with `keep: false`, and those that tests made beside kept data.
 
     Attributes:
         deletes_declared: True for `down -v`, which also deletes the volumes that a plain `down` keeps. A
             volume still stays if forge.yaml itself gives it `keep: true`, or if something else protects it,
             such as `external`.
         takes_over: True if `down -v` also deletes the volumes that another folder has kept.
-        older: For the cleanup after `test`: the names of the volumes from before the test. Older volumes
-            stay, and those that the test created are deleted, even with `keep`.
+        only: For `down -v SERVICE`, the only volumes that may be deleted.
+        ends_tests: True for the cleanup of a lab that tests started, which deletes the volumes that it made.
+        deletes_shared: True if that includes the volumes to which forge.yaml gives `keep: true`.
     """
 
     deletes_declared: bool = False
     takes_over: bool = False
-    older: frozenset[str] | None = None
+    only: frozenset[Key] | None = None
+    ends_tests: bool = False
+    deletes_shared: bool = False
+
+    def removes_tests(self, state: State) -> bool:
+        """Whether this `down` discards what tests have made, and so must leave all else as they found it."""
+        return bool(state.test_suffix) or (self.ends_tests and state.test_suffix is not None)
+
+    def covers(self, volume: Key) -> bool:
+        return self.only is None or volume in self.only
 
 
 AS_DECLARED = Retention()
@@ -54,30 +65,46 @@ def spared_volumes(
 
     The reason is empty for a volume that is kept simply because this is a plain `down`.
     """
-    volumes = {key: live for key, live in observed.items() if is_named_volume(key)}
+    named = {key: live for key, live in observed.items() if is_named_volume(key)}
+    # Tests' own volumes need no further check: their names show whose they are.
+    volumes = {key: live for key, live in named.items() if not has_test_suffix(live.id, state.test_suffix)}
     if not volumes:
         return {}
-    made_here = {key for key, live in volumes.items() if live.made_by == state.owner.environment_id}
-    if retention.older is not None:
-        older = [key for key, live in volumes.items() if Path(live.id).name in retention.older]
-        return dict.fromkeys([*older, *(volumes.keys() - made_here)], "it is older than this test")
+    if retention.ends_tests and state.test_suffix is not None:
+        return _spared_after_tests(lab, state, volumes, retention)
 
     declared, doubt = _declared_retention(lab)
     other_users = _other_users(lab, state, observed, retention)
     spared = {}
     for key, live in volumes.items():
-        setting = retention_at_down(live.fingerprint, declared.get(key))
-        is_of_tests = state.test_suffix is not None and key in made_here
-        is_unwanted = retention.deletes_declared or is_of_tests or setting == DISPOSABLE
-        if setting == KEEP or not is_unwanted or live.id in other_users:
+        kept = retention_at_down(live.fingerprint, declared.get(key))
+        is_unwanted = retention.deletes_declared or kept is Kept.UNTIL_DOWN
+        if kept is Kept.ALWAYS or not is_unwanted or live.id in other_users:
             spared[key] = ""
-        elif doubt and not is_of_tests:
+        elif doubt:
             spared[key] = doubt
-    if not retention.deletes_declared or not spared:
-        return spared
-    claims = _claims(lab, state, observed, retention, other_users)
-    reasons = {key: claims.why_spared(volumes[key]) for key in spared}
-    return {key: reason for key, reason in reasons.items() if reason}
+    if retention.deletes_declared and spared:
+        claims = _claims(lab, state, observed, retention, other_users)
+        reasons = {key: claims.why_spared(volumes[key]) for key in spared}
+        spared = {key: reason for key, reason in reasons.items() if reason}
+    return spared | {key: "" for key in volumes if not retention.covers(key)}
+
+
+def _spared_after_tests(
+    lab: LocatedLab, state: State, volumes: Mapping[Key, Observed], retention: Retention
+) -> dict[Key, str]:
+    try:
+        shared = set() if retention.deletes_shared else lab.load().protected_volumes
+    except ForgeError:
+        shared = {key.name for key, live in volumes.items() if live.fingerprint == Kept.ALWAYS}
+    spared = {}
+    for key, live in volumes.items():
+        is_made_here = key in state.resources and bool(state.resources[key].at)
+        if key in state.older_than_tests or not is_made_here or live.made_by != state.owner.environment_id:
+            spared[key] = "it is older than this test"
+        elif key.name in shared:
+            spared[key] = ""
+    return spared
 
 
 def _claims(
@@ -95,10 +122,12 @@ def _claims(
     external: set[str] = set()
     for project in loaded.compose_projects:
         external.update(project.external_volumes)
-    own_ids = {state.owner.environment_id, *_record(lab, state).own_ids}
+    own_ids = {state.owner.environment_id}
+    own_ids.update(one.made_by for one in _record(lab, state).volumes.values() if one.is_own)
     for record in _inherited(lab, state.owner.environment, retention):
-        own_ids |= record.own_ids
-        own_ids.update(record.made_by[name] for name in record.by_default)
+        own_ids.update(
+            one.made_by for one in record.volumes.values() if one.is_own or one.kept is Kept.UNTIL_DOWN_V
+        )
     return VolumeClaims(
         declared={volume.name for volume in loaded.environment.spec.volumes},
         kept_by_file=loaded.protected_volumes,
@@ -159,15 +188,14 @@ def with_earlier_data(lab: LocatedLab, state: State, retention: Retention) -> St
     Data that this lab has used since then already has a record. A lab of tests gets none, so that it leaves
     kept data alone.
     """
-    if state.test_suffix or not state.runtime:
+    if retention.removes_tests(state) or not state.runtime:
         return state
     earlier = _record(lab, state)
     names = _volumes_of_other_paths(lab, state, retention) if retention.deletes_declared else {}
-    names |= {Key.parse(text): name for text, name in earlier.names.items()}
-    for key, name in names.items():
+    for key, name in (names | earlier.actual_names()).items():
         if key not in state.resources:
-            setting = DEFAULT if name in earlier.by_default else KEEP
-            state = state.with_record(Recorded(key, RecordPhase.CREATED, name, setting))
+            kept = earlier.volumes[name].kept if name in earlier.volumes else Kept.ALWAYS
+            state = state.with_record(Recorded(key, RecordPhase.CREATED, name, kept))
     return state
 
 
@@ -177,14 +205,16 @@ def _volumes_of_other_paths(lab: LocatedLab, state: State, retention: Retention)
         names: dict[Key, str] = {}
         for record in _inherited(lab, state.owner.environment, retention):
             if record.runtime == state.runtime:
-                names |= {Key.parse(text): name for text, name in record.names.items()}
+                names |= record.actual_names()
     else:
         names = {Key("volume", name): str(lab.state_dir / "volumes" / name) for name in existing_volumes(lab)}
     declared, _ = _declared_retention(lab) if names else ({}, "")
     return {key: name for key, name in names.items() if key in declared}
 
 
-def unseen_volumes(lab: LocatedLab, state: State, observed: Mapping[Key, Observed]) -> list[str]:
+def unseen_volumes(
+    lab: LocatedLab, state: State, observed: Mapping[Key, Observed], retention: Retention
+) -> list[str]:
     """Return the actual names of this folder's kept volumes that a `down` of this lab does not deal with.
 
     Those are the volumes of another runtime or lab name, and those that a lab of tests has left alone. Their
@@ -193,9 +223,26 @@ def unseen_volumes(lab: LocatedLab, state: State, observed: Mapping[Key, Observe
     names = {str(lab.state_dir / "volumes" / name) for name in existing_volumes(lab)}
     for record in kept_data.own(lab.state_dir):
         is_this_lab = (record.environment, record.runtime) == (state.owner.environment, state.runtime)
-        if traits_of(record.runtime).has_volumes and (state.test_suffix or not is_this_lab):
-            names.update(record.made_by)
+        if traits_of(record.runtime).has_volumes and (retention.removes_tests(state) or not is_this_lab):
+            names.update(record.volumes)
     return sorted(names - {live.id for live in observed.values()})
+
+
+def forgotten_volumes(
+    lab: LocatedLab, state: State, observed: Mapping[Key, Observed], retention: Retention
+) -> list[str]:
+    """Return the actual names of the recorded volumes that no longer exist, and that this `down` forgets.
+
+    Only `down -v` forgets an embedded volume. Until then, `up` says that its data is gone.
+    """
+    if not state.runtime or retention.removes_tests(state):
+        return []
+    record = _record(lab, state)
+    gone = record.volumes.keys() - {live.id for live in observed.values() if record.has(live)}
+    gone = {name for name in gone if retention.covers(Key("volume", record.volumes[name].name))}
+    if traits_of(state.runtime).has_volumes:
+        return sorted(gone)
+    return sorted(name for name in gone if retention.deletes_declared and not Path(name).exists())
 
 
 def remember_kept(
@@ -203,49 +250,38 @@ def remember_kept(
     state: State,
     plan: Plan,
     observed: Mapping[Key, Observed],
-    compose_names: dict[str, set[str]],
-    secrets: dict[str, str],
-    *,
-    unseen: Collection[str],
+    retention: Retention,
+    secrets: Mapping[str, str],
 ) -> None:
-    """Update the folder's record of kept data after a complete `down`.
+    """Update the folder's record of kept data, once a `down` has carried out its plan.
 
-    Args:
-        secrets: The digests of the lab's secrets, for a volume whose record has none.
-        unseen: The result of `unseen_volumes`.
+    *secrets* has the digests of the lab's secrets, for a volume that has no record yet.
     """
-    record = _record(lab, state)
-    kept = [observed[change.key] for change in plan.kept]
-    record.keep_only({*unseen, *(live.id for live in kept if record.has(live))})
-    for live in kept:
-        recorded = state.resources.get(live.key)
-        is_unused = recorded is not None and not recorded.at  # `with_earlier_data` records no time
-        if not is_named_volume(live.key):
-            if recorded is not None:
-                record.names[str(live.key)] = recorded.name
-        elif not is_unused and live.id not in record.made_by:
-            record.names[str(live.key)] = live.id
-            record.made_by[live.id] = live.made_by
-            record.own_ids |= {live.made_by} & {state.owner.environment_id}
-            record.secrets[live.id] = secrets
-            if live.fingerprint == DEFAULT:
-                record.by_default.add(live.id)
-    record.compose_names = (record.compose_names if state.test_suffix else {}) | compose_names
-    kept_data.write(lab.state_dir, record)
+    kept = {change.key: observed[change.key] for change in plan.kept}
     removed = [observed[action.change.key] for action in plan.actions if is_named_volume(action.change.key)]
+    compose_names = names_to_remember(lab, kept, is_down_v=retention.deletes_declared)
+    record = _record(lab, state)
+    record.forget([*forgotten_volumes(lab, state, observed, retention), *(live.id for live in removed)])
+    for key, live in kept.items():
+        recorded = state.resources.get(key)
+        is_unused = recorded is not None and not recorded.at  # `with_earlier_data` records no time
+        if not is_named_volume(key):
+            if recorded is not None:
+                record.others[key] = recorded.name
+        elif record.has(live) or not is_unused:
+            new_secrets = {} if record.has(live) else secrets
+            record.remember(live, state.owner.environment_id, new_secrets, compose_names[key.name])
+    kept_data.write(lab.state_dir, record)
     if removed:
         kept_data.disown_others(lab.state_dir, removed)
 
 
 def existing_volumes(lab: LocatedLab) -> frozenset[str]:
-    """Return the names of the embedded runtime's volumes that exist in the lab's state directory.
-
-    `test` needs this list beforehand, because these volumes have no label that says who created them.
-    """
+    """Return the names of the embedded runtime's volumes that exist in the lab's state directory."""
     return frozenset(path.name.partition(".")[0] for path in lab.state_dir.glob("volumes/*"))
 
 
-def _declared_retention(lab: LocatedLab) -> tuple[dict[Key, str], str]:
+def _declared_retention(lab: LocatedLab) -> tuple[dict[Key, Kept], str]:
     """Return the `keep` setting that forge.yaml now gives each volume, and a reason to doubt the records.
 
     There is a reason if forge.yaml does not load but contains the word `keep` or `include`, because the user

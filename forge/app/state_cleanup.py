@@ -9,7 +9,7 @@ from forge import atomic
 from forge.host.embedded.mounted_files import save_mounted_files
 from forge.stack.exec import undo
 from forge.state import activity
-from forge.state.overrides import OVERRIDES_FILE, forget_compose_flags, restore_after_tests
+from forge.state.overrides import BEFORE_TESTS_FILE, OVERRIDES_FILE, forget_compose_flags
 from forge.state.store import CAPTURES, StateStore
 
 _GENERATED_FILES = (
@@ -34,6 +34,7 @@ _GENERATED_FILES = (
     "secrets/_forge/*/.*.tmp",
     "secrets/._captures.json.tmp",
     f"{undo.FOLDER}/*",
+    BEFORE_TESTS_FILE,
     activity.FILE,
     CAPTURES,
 )
@@ -65,7 +66,6 @@ def delete_state(store: StateStore, kept: Collection[str], *, has_kept_data: boo
         else:
             path.unlink(missing_ok=True)
     _remove_if_empty(store.directory / "runtime")
-    restore_after_tests(store.directory)
     keeps_overrides = has_kept_data and forget_compose_flags(store.directory)
     for pattern in _GENERATED_FILES if keeps_overrides else (*_GENERATED_FILES, OVERRIDES_FILE):
         for file in store.directory.glob(pattern):

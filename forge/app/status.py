@@ -12,6 +12,7 @@ from forge.app.observed import EarlyObservation, ObservedState, begin_observing,
 from forge.app.readiness.services import service_health
 from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
+from forge.app.reconcile.volumes_for_tests import volumes_of_tests
 from forge.app.restarts.tracker import RestartTracker
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.app.systems import system_of
@@ -136,6 +137,7 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
         is_suspended,
         "" if is_declared else str(system),
         balancers.result(),
+        tuple(volumes_of_tests(state)),
     )
 
 

@@ -7,7 +7,7 @@ from functools import partial
 from forge.app import kept_volumes
 from forge.app import lab as labs
 from forge.app.compose_project import reject_project_variable
-from forge.app.compose_volumes import volume_under_second_name
+from forge.app.compose_volumes import meant_names, volume_under_second_name
 from forge.app.faults.ending import restore_fault
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab
@@ -48,7 +48,7 @@ def plan(
         state = lab.store.read_or_new(_lock_name(lab))
     if state is not None:
         is_up = command == UP_SERVICES or not request.only
-        state = volumes_for_tests.marked(lab, state, is_test=request.is_test, is_up=is_up)
+        state = volumes_for_tests.marked(lab, state, note, is_test=request.is_test, is_up=is_up)
     prepared = _prepare_command(lab, state, note, request)
     policy = _policy(prepared, request, UP)
     missing = _rejection(prepared, note, request, policy)
@@ -139,9 +139,9 @@ def _risk_to_data(prepared: PreparedPlan, note: Callable[[str], None]) -> ForgeE
     That is so if the Compose files now give an existing volume another name, or if a service would write a
     host folder that holds another running program's data.
     """
-    second_name = volume_under_second_name(
-        prepared.lab, prepared.desired_state.loaded, prepared.observed, note
-    )
+    loaded = prepared.desired_state.loaded
+    meant = meant_names(loaded, prepared.plan.desired, prepared.state)
+    second_name = volume_under_second_name(prepared.lab, loaded, meant, prepared.observed, note)
     return second_name or folder_in_use(prepared, note)
 
 
@@ -185,10 +185,11 @@ def up(
     with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set, if_suspended=is_whole):
         resume_if_suspended(lab, listener.note, cancel, request)
         state = lab.store.read_or_new(name)
+        had_own_volumes = bool(state.test_suffix)
         state = volumes_for_tests.marked(
-            lab, state, is_test=request.is_test, is_up=command in (UP, UP_SERVICES)
+            lab, state, listener.note, is_test=request.is_test, is_up=command in (UP, UP_SERVICES)
         )
-        if state.test_suffix is None:
+        if had_own_volumes and not state.test_suffix:
             restore_after_tests(lab.state_dir)
         prepared = _prepare_command(lab, state, listener.note, request, pull=cancel)
         applied, outcome = _apply(prepared, listener, cancel, request, command)
@@ -211,6 +212,7 @@ def _apply(
         raise rejection
     _preflight(prepared, listener.note)
     prepared = with_reserved_subnet(prepared, _plan_again(prepared, request))
+    prepared = volumes_for_tests.with_older_data(prepared)
     _before_volumes(prepared, request)
     applied, outcome = apply_plan(
         prepared,
@@ -235,7 +237,7 @@ def _before_volumes(prepared: PreparedPlan, request: RunOptions) -> None:
     if request.takes_over:
         prepared.lab.store.prepare()
         kept_volumes.take_over_secrets(prepared)
-    if prepared.state is not None and prepared.state.test_suffix:
+    if prepared.state is not None and prepared.state.test_suffix is not None:
         save_before_tests(prepared.lab.state_dir)
 
 

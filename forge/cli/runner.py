@@ -147,8 +147,6 @@ def _exit_code(outcome: RunOutcome, signal_number: int) -> int:
 
 def _resume_hint(verb: str, outcome: RunOutcome) -> str:
     kept = f"{len(outcome.done)} of {len(outcome.done) + len(outcome.failed) + len(outcome.skipped)}"
-    if verb == "delete":
+    if verb in ("delete", "down"):
         return f"{kept} removed; rerun the command to resume"
-    if verb == "down":
-        return f"{kept} removed; run `praxis-forge down` again to resume"
     return f"{kept} applied; run `praxis-forge up` to resume, or `praxis-forge down` to clean up"

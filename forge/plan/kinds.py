@@ -52,13 +52,17 @@ class KindTraits(Frozen):
     keyed_field: Literal["fingerprint", "id"] | None = None
 
 
+_MAY_NEED_KEYS = ("service", "volume", "cluster")
 TRAITS: Mapping[KindName, KindTraits] = {
     "network": KindTraits("host", used_by=("service", "cluster")),
     "image": KindTraits("host", keyed_field="fingerprint"),
     "volume": KindTraits("host", used_by=("service",), is_storage=True, data_loss="deletes its data"),
-    "authority": KindTraits("disk", data_loss="deletes its key"),
+    # Keys go last, so that an interrupted `down -v` leaves no data without its password.
+    "authority": KindTraits("disk", used_by=_MAY_NEED_KEYS, data_loss="deletes its key"),
     "certificate": KindTraits("disk"),
-    "secret": KindTraits("disk", data_loss="deletes its generated value", keyed_field="id"),
+    "secret": KindTraits(
+        "disk", used_by=_MAY_NEED_KEYS, data_loss="deletes its generated value", keyed_field="id"
+    ),
     "cluster": KindTraits(
         is_cluster=True,
         used_by=("service", "forward", "link"),

@@ -113,6 +113,11 @@ def note_lines(status: LabStatus, problems: Sequence[str], now: float, style: St
     remarks = []
     for row in status.rows:
         remarks += [f"{style.paint('?', 'yellow')} {row.key}: {text}" for text in row.remarks]
+    if status.test_volumes:
+        remarks.append(
+            f"{style.paint('~', 'yellow')} tests made these volumes, and a plain `down` deletes them: "
+            f"{', '.join(status.test_volumes)}; `praxis-forge up` returns to your kept data"
+        )
     return [*remarks, *drift, *([verdict] if verdict else [])]
 
 
@@ -189,6 +194,7 @@ def status_json(status: LabStatus) -> dict[str, Any]:
         "stopped": status.is_stopped,
         "suspended": status.is_suspended,
         **({"attached": True} if status.attached_to else {}),
+        **({"testVolumes": list(status.test_volumes)} if status.test_volumes else {}),
         "ok": status.ok,
         "configError": None if status.config_error is None else status.config_error.what,
         "lastOperation": status.last_operation or None,

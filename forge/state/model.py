@@ -56,8 +56,9 @@ class State(Frozen):
         home, root: The state directory and the folder of forge.yaml at the last `up`; empty if unknown.
         file: The name of the lab file in `root`; empty if unknown.
         suspension: Set from the start of a `suspend` until the lab runs again.
-        test_suffix: None unless tests started the lab. Its volumes without `keep` then go at `down`, and have
-            this suffix, if any, to set them apart from kept ones.
+        test_suffix: None unless tests started the lab. If kept data has its volumes' names, they get this
+            suffix, and any `down` deletes them. Otherwise it is empty, and the lab is an ordinary one.
+        older_than_tests: In a lab that tests started, the volumes, secrets and CAs that existed before.
     """
 
     owner: Owner
@@ -74,6 +75,7 @@ class State(Frozen):
     suspension: Suspension | None = None
     file: str = ""
     test_suffix: str | None = None
+    older_than_tests: tuple[Key, ...] = ()
 
     @property
     def is_stopped(self) -> bool:
@@ -156,6 +158,7 @@ def to_json(state: State) -> dict[str, Any]:
         **({"home": state.home, "root": state.root} if state.home else {}),
         **({"file": state.file} if state.file else {}),
         **({} if state.test_suffix is None else {"testSuffix": state.test_suffix}),
+        **({"olderThanTests": list(map(str, state.older_than_tests))} if state.older_than_tests else {}),
         **({"faults": [fault_json(fault) for fault in state.faults]} if state.faults else {}),
         **({"suspension": _suspension_json(state.suspension)} if state.suspension else {}),
         "network": {
@@ -195,6 +198,7 @@ def from_json(
         root=str(document.get("root", "")),
         file=str(document.get("file", "")),
         test_suffix=str(document["testSuffix"]) if "testSuffix" in document else None,
+        older_than_tests=_keys(document.get("olderThanTests", [])),
         faults=tuple(map(parse_fault, document.get("faults", ()))),
         suspension=_suspension(document["suspension"]) if "suspension" in document else None,
         allocation=_allocation(network),

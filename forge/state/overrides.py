@@ -21,7 +21,7 @@ It cannot clash with a secret, whose name cannot start with an underscore.
 """
 
 
-_BEFORE_TESTS = "secrets/_overrides.before-tests.json"
+BEFORE_TESTS_FILE = "secrets/_overrides.before-tests.json"
 
 
 class Overrides(BaseModel, defer_build=True):
@@ -65,7 +65,7 @@ def read_overrides(state_dir: Path) -> Overrides:
 
 def save_before_tests(state_dir: Path) -> None:
     """Save the `--set` values that go with kept data, before a lab of tests adds its own."""
-    copy = state_dir / _BEFORE_TESTS
+    copy = state_dir / BEFORE_TESTS_FILE
     if copy.exists():
         return
     with suppress(OSError):  # the next write of the state reports a full disk
@@ -73,15 +73,17 @@ def save_before_tests(state_dir: Path) -> None:
         atomic.write(copy, read_overrides(state_dir).model_dump_json(exclude_defaults=True).encode())
 
 
-def restore_after_tests(state_dir: Path) -> None:
-    """Put back the `--set` values that `save_before_tests` has saved, if there are any."""
-    copy = state_dir / _BEFORE_TESTS
+def restore_after_tests(state_dir: Path) -> bool:
+    """Put back the `--set` values that `save_before_tests` has saved, and return True if there are any."""
+    copy = state_dir / BEFORE_TESTS_FILE
+    inputs = {}
     # `down` must work with a damaged file and on a full disk.
     with suppress(OperationFailed, OSError, ValidationError):
         inputs = Overrides.model_validate_json(copy.read_bytes()).inputs
         restored = read_overrides(state_dir).model_copy(update={"inputs": inputs})
         atomic.write(state_dir / OVERRIDES_FILE, restored.model_dump_json(exclude_defaults=True).encode())
         copy.unlink()
+    return bool(inputs)
 
 
 def forget_compose_flags(state_dir: Path) -> bool:

@@ -3,7 +3,7 @@
 Each lab has a folder beside Forge's host-wide locks:
 
     users    every process holds a shared lock on it; the last to leave removes a lab that tests started
-    started  exists if tests started the lab; `praxis-forge test` lists in it the volumes from before
+    started  exists if tests started the lab; it has content if their shared volumes go too
     turn     locked by the one test that runs
     before   the faults that were active when that test began; any other is the test's to restore
     log      the output of a cleanup after a kill
@@ -25,13 +25,10 @@ from typing import Protocol, Self
 from forge import atomic
 from forge.api import Lab
 from forge.api.faults import identities, restore_only
-from forge.api.runner import Runner
-from forge.app import down
 from forge.app import lab as labs
 from forge.app.attach.checks import require_working
 from forge.app.compose_volumes import require_recorded_names
-from forge.app.retention import Retention, existing_volumes
-from forge.app.run_options import DEFAULTS
+from forge.app.retention import Retention
 from forge.app.systems import system_of
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.data_safety.deletion_policy import TEST, UP
@@ -127,7 +124,7 @@ class SharedLab:
             keep: If True, leave the lab up after the tests, even if this call starts it.
             up: The function to call instead of `Lab.up`.
             with_volumes: If True and this call starts the lab, the lab's later removal deletes all new
-                volumes, even those that `down` would keep.
+                volumes, even those with `keep: true`.
         """
         lab = self._lab
         up = up or self._up
@@ -140,8 +137,7 @@ class SharedLab:
         elif not lab.is_up:
             self._say(f"starting {lab.config}")
             if not keep:
-                older = json.dumps(sorted(existing_volumes(self._located))) if with_volumes else ""
-                atomic.write(self._folder / "started", older.encode())
+                atomic.write(self._folder / "started", b"with volumes" if with_volumes else b"")
             up()
         elif self._is_ready:
             return
@@ -192,18 +188,10 @@ class SharedLab:
             self._restore(self._faults_before_command)
 
     def _remove_lab(self) -> None:
-        older = (self._folder / "started").read_bytes()
-        if not older:
-            self._lab.down()
-            return
-        self._say(f"removing the lab of {self._lab.config}")
-        retention = Retention(older=frozenset(json.loads(older)))
-        Runner(self._located, DEFAULTS).apply(
-            lambda listener, cancel, options: down.down(
-                self._located, listener, cancel, request=options, retention=retention
-            )
-        )
-        down.remove_empty_state_dir(self._located)
+        with_volumes = bool((self._folder / "started").read_bytes())
+        if with_volumes:
+            self._say(f"removing the lab of {self._lab.config}")
+        self._lab._take_down(Retention(ends_tests=True, deletes_shared=with_volumes))
 
     @property
     def _located(self) -> labs.LocatedLab:

@@ -82,9 +82,10 @@ def test_the_records_of_a_lab_keep_every_field(state_dir):
     assert (overrides.on_demand, overrides.project, overrides.is_project_chosen) == (("seed",), "shop", True)
     assert overrides.volume_names == {"data": {"ci_data", "dev_data"}}
 
-    kept = kept_data.read(state_dir)
-    assert (kept.names, kept.made_by) == ({"volume/data": "shop_data"}, {"shop_data": "id-1"})
-    assert (kept.own_ids, kept.compose_names) == ({"id-1"}, {"data": {"dev_data"}})
+    (kept,) = kept_data.own(state_dir)
+    volume = kept.volumes["shop_data"]
+    assert (kept.actual_names(), volume.made_by) == ({Key("volume", "data"): "shop_data"}, "id-1")
+    assert (volume.is_own, volume.compose_names) == (True, {"dev_data"})
 
 
 WRITE_ATTACHMENT = """

@@ -9,7 +9,7 @@ from typing import Protocol
 
 from forge import catalog
 from forge.app import kept_volumes
-from forge.app.compose_volumes import record_names
+from forge.app.compose_volumes import meant_names, record_names
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab, now
 from forge.app.live_services import with_replicas
@@ -89,7 +89,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
         on_demand=_started_on_demand(prepared),
         project=desired_state.loaded.compose_name,
         volume_names=record_names(
-            lab, desired_state.loaded.compose_volume_names, plan.desired, prepared.observed
+            lab, meant_names(desired_state.loaded, plan.desired, journal.state), prepared.observed
         ),
     )
     adapters = prepared.factories.adapters(desired_state.runtime)
@@ -195,6 +195,7 @@ class LateValues(Frozen):
         desired_state, lab = self.prepared.desired_state, self.prepared.lab
         context = plan_context(
             lab,
+            desired_state.loaded,
             desired_state.spec,
             desired_state.runtime,
             desired_state.allocation,

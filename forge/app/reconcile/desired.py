@@ -26,6 +26,7 @@ from forge.plan.network.flat_network import allocate_ranges, needs_ranges, reser
 from forge.plan.network.host_ports import allocate_ports
 from forge.plan.resources import ClusterResource, Driver, PortBinding, StepResource
 from forge.plan.runtimes import traits_of
+from forge.plan.services.volumes import has_test_suffix, is_named_volume
 from forge.plan.values import Allocation, Desired, Key
 from forge.spec.compose.choice import NO_FLAGS, as_arguments
 from forge.spec.flat_network import all_ranges
@@ -97,7 +98,7 @@ def load_desired_state(
     host = factories.host(runtime)
     allocation = _allocation(spec, runtime, state, host, is_partial=is_partial)
     adapters = factories.adapters(runtime)
-    context = plan_context(lab, spec, runtime, allocation, state, adapters)
+    context = plan_context(lab, loaded, spec, runtime, allocation, state, adapters)
     desired = with_compose_names(catalog.desire(spec, context), loaded.compose_volume_names)
     private = loaded.private_inputs.values()
     for key, one in desired.items():
@@ -130,6 +131,7 @@ def _may_have_resources(state: State) -> bool:
 
 def plan_context(
     lab: LocatedLab,
+    loaded: Loaded,
     spec: Environment,
     runtime: str,
     allocation: Allocation,
@@ -149,8 +151,22 @@ def plan_context(
     key = b"" if state is None else state.key
     platform = os.environ.get(DEFAULT_PLATFORM_VARIABLE) or None
     suffix = "" if state is None else state.test_suffix or ""
+    shared = loaded.protected_volumes
+    if state is not None and suffix:
+        # A running lab keeps the volumes that it has, because its jobs have prepared those.
+        mounted = [record for key, record in state.resources.items() if is_named_volume(key)]
+        shared |= {record.key.name for record in mounted if not has_test_suffix(record.name, suffix)}
     return PlanContext(
-        str(lab.root), str(lab.state_dir), runtime, allocation, facts, files, key, platform, suffix
+        str(lab.root),
+        str(lab.state_dir),
+        runtime,
+        allocation,
+        facts,
+        files,
+        key,
+        platform,
+        suffix,
+        frozenset(shared),
     )
 
 

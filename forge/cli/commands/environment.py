@@ -253,13 +253,17 @@ def down(
     take_over: Annotated[
         bool, Option("--take-over", help="With -v, also those that another folder has kept under this name.")
     ] = False,
+    for_tests: Annotated[
+        bool, Option("--for-tests", hidden=True, help="Delete the volumes that `up --for-tests` has made.")
+    ] = False,
     _always: Annotated[bool, always_so("--remove-orphans")] = False,
     verbose: Annotated[bool, Option("--verbose", help="Also show the plan, progress and timings.")] = False,
 ) -> None:
     """Remove the lab, but keep its named volumes.
 
-    It deletes a volume with `keep: false`, and those that tests made for themselves. Works without a valid
-    forge.yaml. With services, it removes only those, and their anonymous volumes.
+    It deletes a volume with `keep: false`, and those that tests made beside kept data. Works without a valid
+    forge.yaml. With services, it removes only those, and their anonymous volumes. `down -v SERVICE` resets a
+    database: it also deletes the service's named volumes, and the next `up` repeats the jobs that need it.
 
     With -v, it also deletes the named volumes. It keeps mounted folders, an image's VOLUME inside such a
     folder, a volume with `keep: true` in forge.yaml, and one that another lab uses or has kept. Of the
@@ -273,8 +277,6 @@ def down(
     - whose name your shell and an earlier --set disagree on;
     - that sets `name` in the Compose file, if its earlier names are unknown.
     """
-    if names and volumes:
-        raise typer.BadParameter("--volumes is for the whole lab; leave it out, or the services")
     if take_over and not volumes:
         raise typer.BadParameter("--take-over needs --volumes")
     from forge.app import down as use_case
@@ -282,14 +284,14 @@ def down(
     from forge.cli.progress import Detail
     from forge.cli.runner import run_plan
 
-    retention = Retention(deletes_declared=volumes, takes_over=take_over)
+    retention = Retention(deletes_declared=volumes, takes_over=take_over, ends_tests=for_tests)
     with session(flags) as (lab, console):
         nothing = f"The lab is not up: there is no state in {lab.state_dir}. See `praxis-forge ls`."
         if volumes:
             nothing = "The lab is not up, and no `down` has recorded a kept volume here. Nothing was deleted."
         remove = partial(use_case.down, lab, retention=retention)
         if names:
-            remove = partial(use_case.remove_services, lab, names)
+            remove = partial(use_case.remove_services, lab, names, retention=retention)
         run_plan(
             "down",
             console,

@@ -42,6 +42,7 @@ class PlanContext(Frozen):
         key: The lab's random HMAC key, for fingerprints that may cover a secret.
         default_platform: The user's DOCKER_DEFAULT_PLATFORM.
         test_suffix: In a lab that tests started, what sets its own volumes apart from kept ones.
+        shared_volumes: The volumes that get no such suffix.
     """
 
     root: str
@@ -53,6 +54,7 @@ class PlanContext(Frozen):
     key: bytes = field(default=b"", repr=False)
     default_platform: str | None = None
     test_suffix: str = ""
+    shared_volumes: frozenset[str] = frozenset()
 
     @property
     def traits(self) -> RuntimeTraits:

@@ -123,6 +123,7 @@ class LabStatus(Frozen):
         is_suspended: True if `suspend` has frozen the lab.
         attached_to: For an attachment, a phrase such as `the Compose project shop`.
         load_balancers: The LoadBalancer Services of the running clusters.
+        test_volumes: The volumes that tests made beside kept data, and that any `down` deletes.
     """
 
     environment: str
@@ -138,6 +139,7 @@ class LabStatus(Frozen):
     is_suspended: bool = False
     attached_to: str = ""
     load_balancers: tuple[BalancedService, ...] = ()
+    test_volumes: tuple[str, ...] = ()
 
     @property
     def ok(self) -> bool:

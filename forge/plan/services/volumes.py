@@ -6,6 +6,7 @@ volume without a record is kept, so a lost state deletes nothing.
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
+from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from forge.frozen import Frozen
@@ -17,10 +18,14 @@ if TYPE_CHECKING:
     from forge.spec.services import NamedVolume
 
 
-KEEP = "keep"
-DEFAULT = "disposable"
-"""The fingerprint of a volume without `keep`, which only `down -v` deletes. Labs store it, so it stays."""
-DISPOSABLE = "deleted by down"
+class Kept(StrEnum):
+    """How long a named volume is kept. Labs store the value as the volume's fingerprint, so it stays."""
+
+    ALWAYS = "keep"
+    UNTIL_DOWN_V = "disposable"
+    UNTIL_DOWN = "deleted by down"
+
+
 CACHE_VOLUMES = "praxis-forge.cache."
 """The name prefix of the pull-through caches' volumes, which no lab owns.
 
@@ -35,26 +40,31 @@ def image_volume_key(service: str, target: str) -> Key:
 
 def volume_location(volume: NamedVolume, environment: str, context: PlanContext) -> str:
     """Return a named volume's name on the engine, or its directory on the embedded runtime."""
-    of_tests = "" if volume.keep else context.test_suffix
+    of_tests = "" if volume.name in context.shared_volumes else context.test_suffix
     if context.traits.has_volumes:
         return ".".join(filter(None, (f"{environment}_{volume.name}", volume.suffix, of_tests)))
     folder = f"{volume.name}_{of_tests}" if of_tests else volume.name
     return f"{context.state_dir}/volumes/{folder}"
 
 
-def retention_of(keep: bool | None) -> str:
+def has_test_suffix(location: str, test_suffix: str | None) -> bool:
+    """Whether a volume is one that tests made for themselves, because kept data has its usual name."""
+    return bool(test_suffix) and location.endswith(str(test_suffix))
+
+
+def retention_of(keep: bool | None) -> Kept:
     """Return the fingerprint of a volume with this `keep` setting."""
-    return {True: KEEP, None: DEFAULT, False: DISPOSABLE}[keep]
+    return {True: Kept.ALWAYS, None: Kept.UNTIL_DOWN_V, False: Kept.UNTIL_DOWN}[keep]
 
 
-def retention_at_down(recorded: str | None, declared: str | None) -> str:
-    """Return the `keep` setting that `down` goes by, given those of the last `up` and of forge.yaml.
+def retention_at_down(recorded: str | None, declared: Kept | None) -> Kept:
+    """Return how long `down` keeps a volume, given its settings at the last `up` and in forge.yaml now.
 
-    An edit counts without an `up`, except that a volume with `keep: true` is given up only through one.
+    An edit counts without an `up`, except that only an `up` can give up `keep: true`.
     """
-    if recorded not in (DEFAULT, DISPOSABLE):
-        return KEEP
-    return declared or recorded
+    if recorded not in (Kept.UNTIL_DOWN_V, Kept.UNTIL_DOWN):
+        return Kept.ALWAYS
+    return declared or Kept(recorded)
 
 
 def is_named_volume(key: Key) -> bool:
@@ -75,12 +85,16 @@ def with_retention(
     """Return a named volume's observed state, with its owner and with whether `down` keeps it.
 
     A lab gets a new id after `down`. So it adopts a volume that an earlier lab of the same name has kept.
-    A volume's fingerprint is its `keep` setting: KEEP, DEFAULT or DISPOSABLE.
+    A volume's fingerprint is its `Kept` value.
     """
     recorded_setting = None if record is None else record.fingerprint
-    # A record may have DEFAULT for `keep: false`. That is no change to apply: `down` reads the file.
-    if recorded_setting == DEFAULT and desired is not None and desired.fingerprint == DISPOSABLE:
-        recorded_setting = DISPOSABLE
+    # Adding `keep: false` is no change to apply, because `down` reads the file.
+    if (
+        recorded_setting == Kept.UNTIL_DOWN_V
+        and desired is not None
+        and desired.fingerprint == Kept.UNTIL_DOWN
+    ):
+        recorded_setting = Kept.UNTIL_DOWN
     is_claimed = record is not None or desired is not None
     has_our_name = live.owner is not None and live.owner.environment == owner.environment
     if live.owner is not None:
@@ -89,7 +103,7 @@ def with_retention(
         live = replace(live, owner=owner)
     if desired is not None and is_resized(live, desired):
         live = replace(live, phase=Phase.BROKEN, detail="its size differs from forge.yaml")
-    return replace(live, fingerprint=recorded_setting, kept=recorded_setting != DISPOSABLE)
+    return replace(live, fingerprint=recorded_setting, kept=recorded_setting != Kept.UNTIL_DOWN)
 
 
 UNKNOWN_NAME = ""

@@ -32,7 +32,6 @@ def test_every_command_and_flag_has_complete_help(name, capsys, monkeypatch) -> 
         ("up --no-build --build", 2, "--no-build cannot be combined"),
         ("run --no-build --build web", 2, "--no-build cannot be combined"),
         ("-p shop up", 2, "use --name NAME"),
-        ("down -v db", 2, "--volumes is for the whole lab"),
         ("init", 2, "Did you mean 'config init'?"),
         ("test", 2, "give a command"),
         ("doctor --config no-such.yaml", 2, "FG0100"),

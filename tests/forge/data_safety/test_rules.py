@@ -287,8 +287,8 @@ ON_EMBEDDED = {
         *IS_UNCHANGED,
     ),
     "test uses a volume with keep: true": (db(keep=True), UP, PUT_ROW, DOWN, run(f"test -- {IN_DB} 'cat $DATA/row'")),
-    "down removes the volumes of a lab that tests left, unless up has taken it over": (
-        db(), run("test --keep -- true"), DOWN, NO_STATE, run("test --keep -- true"), UP, PUT_ROW, DOWN, UP, HAS_ROW,
+    "down keeps the volumes of a lab that tests left, if they have their usual names": (
+        db(), run("test --keep -- true"), PUT_ROW, DOWN, UP, HAS_ROW,
     ),
     "up moves a lab that tests left to the kept data": BACK_TO_KEPT_DATA,
     "so does up SERVICE, but not a restart": (

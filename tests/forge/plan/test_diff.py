@@ -291,19 +291,21 @@ def test_a_volume_is_neither_resized_nor_taken_from_an_earlier_lab():
 
 
 @pytest.mark.parametrize(
-    ("has_engine", "suffix", "keep", "location"),
+    ("has_engine", "suffix", "is_shared", "location"),
     [
         (True, "", True, "lab_rows"),
         (True, "a1", True, "lab_rows.a1"),
         (False, "a1", True, ".forge/volumes/rows"),
-        (True, "a1", None, "lab_rows.a1.test-1"),
+        (True, "a1", False, "lab_rows.a1.test-1"),
         (False, "", False, ".forge/volumes/rows_test-1"),
     ],
 )
-def test_where_a_volumes_data_is(has_engine, suffix, keep, location):
+def test_where_a_volumes_data_is(has_engine, suffix, is_shared, location):
     traits = SimpleNamespace(has_volumes=has_engine)
-    context = SimpleNamespace(traits=traits, state_dir=".forge", test_suffix="test-1")
-    assert volume_location(SimpleNamespace(name="rows", suffix=suffix, keep=keep), "lab", context) == location
+    context = SimpleNamespace(
+        traits=traits, state_dir=".forge", test_suffix="test-1", shared_volumes={"rows"} if is_shared else ()
+    )
+    assert volume_location(SimpleNamespace(name="rows", suffix=suffix), "lab", context) == location
 
 
 def test_a_changed_input_replaces_its_service_and_updates_what_follows_that():

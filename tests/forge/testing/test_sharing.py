@@ -25,7 +25,7 @@ class LabWithData:
         if command != TEST:
             self.has_data = False
 
-    def down(self):
+    def _take_down(self, _retention):
         self.is_up = False
         self.has_data = False
 

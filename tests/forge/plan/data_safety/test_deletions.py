@@ -164,17 +164,17 @@ def test_what_a_plan_announces(verb, key, live, refused, found, lost, is_conditi
 @pytest.mark.parametrize(
     ("labelled", "declared", "recorded", "is_ours", "is_kept"),
     [
-        (OWNER, data.DISPOSABLE, data.DISPOSABLE, True, False),
-        (OWNER, data.DISPOSABLE, data.KEEP, True, True),
+        (OWNER, data.Kept.UNTIL_DOWN, data.Kept.UNTIL_DOWN, True, False),
+        (OWNER, data.Kept.UNTIL_DOWN, data.Kept.ALWAYS, True, True),
         (OWNER, None, None, True, True),
         (OWNER, None, "", True, True),
-        (Owner("lab", "earlier"), data.KEEP, None, True, True),
-        (Owner("lab", "earlier"), None, data.KEEP, True, True),
-        (Owner("lab", "earlier"), data.DEFAULT, None, True, True),
-        (OWNER, data.DEFAULT, data.DEFAULT, True, True),
-        (Owner("another", "m"), data.KEEP, None, False, True),
-        (Owner("other", "m"), data.KEEP, None, False, True),
-        (None, data.KEEP, data.KEEP, False, True),
+        (Owner("lab", "earlier"), data.Kept.ALWAYS, None, True, True),
+        (Owner("lab", "earlier"), None, data.Kept.ALWAYS, True, True),
+        (Owner("lab", "earlier"), data.Kept.UNTIL_DOWN_V, None, True, True),
+        (OWNER, data.Kept.UNTIL_DOWN_V, data.Kept.UNTIL_DOWN_V, True, True),
+        (Owner("another", "m"), data.Kept.ALWAYS, None, False, True),
+        (Owner("other", "m"), data.Kept.ALWAYS, None, False, True),
+        (None, data.Kept.ALWAYS, data.Kept.ALWAYS, False, True),
     ],
 )
 def test_whose_a_volume_is_and_whether_it_stays(labelled, declared, recorded, is_ours, is_kept):
@@ -187,7 +187,9 @@ def test_whose_a_volume_is_and_whether_it_stays(labelled, declared, recorded, is
 @pytest.mark.parametrize(("size", "phase"), [(None, Phase.PRESENT), (0, Phase.PRESENT), (4096, Phase.BROKEN)])
 def test_only_a_volume_of_another_size_is_made_anew(size, phase):
     live = Observed(VOLUME, OWNER, None, Phase.PRESENT, size=size)
-    assert data.with_retention(live, OWNER, Desired(VOLUME, "rows", data.KEEP, None), None).phase is phase
+    assert (
+        data.with_retention(live, OWNER, Desired(VOLUME, "rows", data.Kept.ALWAYS, None), None).phase is phase
+    )
 
 
 def test_an_images_volume_is_no_named_one():
