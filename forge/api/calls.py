@@ -11,9 +11,11 @@ import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from functools import cache, partial
+from http import HTTPStatus
 
 from forge.api.bounds import invalid
 
+_NO_STATUS = 600
 _LOOP_THREAD = "forge async calls"
 _LOOP_LOCK = threading.Lock()
 
@@ -81,6 +83,18 @@ def is_not_run(value: object) -> bool:
     if isinstance(value, list | tuple):
         return bool(value) and _is_pending(value[0])
     return _is_pending(value) or inspect.isroutine(value) or isinstance(value, partial)
+
+
+def server_error(value: object) -> int:
+    """Return the status of an HTTP response from 500 to 599, or 0 for any other value.
+
+    httpx, requests, urllib3 and aiohttp return such a response without raising an error.
+    """
+    attributes = getattr(value, "__dict__", {})
+    status = attributes.get("status_code", attributes.get("status"))
+    if not isinstance(status, int) or not type(value).__name__.endswith("Response"):
+        return 0
+    return status if HTTPStatus.INTERNAL_SERVER_ERROR <= status < _NO_STATUS else 0
 
 
 def function_name(function: Callable[..., object], given: str) -> str:

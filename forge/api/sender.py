@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
 
-from forge.api.calls import call_now, is_not_run
+from forge.api.calls import call_now, is_not_run, server_error
 from forge.api.evidence import Recording
 from forge.api.observations import (
     NO_AWAIT,
@@ -247,6 +247,8 @@ class Sender:
                 value = call_now(partial(self._call, *arguments))
             if value is False:
                 error = RETURNED_FALSE
+            elif status := server_error(value):
+                error = f"status {status}"
             elif is_not_run(value):
                 error = NO_CALL
                 detail = f"wait for the result of the {type(value).__name__} inside the function"

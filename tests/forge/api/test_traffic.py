@@ -5,9 +5,12 @@ import itertools
 import sys
 import threading
 import warnings
+from types import SimpleNamespace
 
+import httpx
 import pytest
 import redis
+import urllib3
 
 from forge.api import Traffic, open_lab
 from forge.errors import UsageError
@@ -54,6 +57,10 @@ class Handle:
         (lambda: None, ""),
         (lambda: 0, ""),
         (lambda: False, "returned False"),
+        (lambda: httpx.Response(503), "status 503"),
+        (lambda: httpx.Response(404), ""),
+        (lambda: urllib3.HTTPResponse(status=500), "status 500"),
+        (lambda: SimpleNamespace(status=503), ""),
         (lambda: 1 / 0, "ZeroDivisionError"),
         (lambda: pytest.fail("no"), "Failed"),
         (leave, "SystemExit"),
