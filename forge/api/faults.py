@@ -37,7 +37,7 @@ _AIM_S = 60.0
 
 
 class NothingDropped(AssertionError):
-    """Raised if a fault dropped no packet or refused no connection, so that the test has proved nothing."""
+    """Raised if a fault met no traffic or missed the test's own client, so the test has proved nothing."""
 
 
 class Injection(Frozen):
@@ -138,7 +138,7 @@ class Faults:
         if found.acts_on_traffic:
             self._timeline.watch_connections(injection.faults)
         if duration_s is not None:
-            is_counted = any(fault.must_hit or fault.is_only_for_host for fault in injection.faults)
+            is_counted = any(map(_is_judged_without_traffic, injection.faults))
             self._timeline.inspect_before(time.time() + duration_s, is_needed=is_counted)
         if any(fault.volumes for fault in injection.faults):
             self._timeline.find_crashes()  # notes that their services may exit from now on
@@ -195,6 +195,7 @@ class Faults:
 
         This machine still reaches the targets. To cut it off from a service too, list `host` in *peers*.
         Without *peers*, a test that calls a target itself gets no verdict on its failures or its latency.
+        Its `with` block then fails, unless traffic runs.
 
         For a workload or pod, *peers* are other workloads or pods in the same KIND cluster, or `CLUSTER/api`
         for the API server. The `with` block of such a fault fails if the fault dropped no packet.
@@ -408,7 +409,7 @@ class Faults:
         def explain() -> None:
             if any(fault.traffic for fault in faults):
                 self._timeline.inspect()
-                self._timeline.note_spared_clients(faults)
+                self._timeline.note_spared_clients(faults, has_failed=True)
 
         return Injection(
             faults, lambda: self._end(own, replaced), lambda: self._confirm(faults, began), explain
@@ -418,7 +419,8 @@ class Faults:
         """At the end of a fault's `with` block, let running traffic send requests, and check the faults.
 
         Raises AssertionError if a fault lost its effect or was ended early, other than by its own duration or
-        at this `Lab` object's request. Raises NothingDropped if a fault that must hit something did not.
+        at this `Lab` object's request. Raises NothingDropped if a fault that must hit something did not,
+        or if the test has sent data past a fault that spares it.
         """
         __tracebackhide__ = True
         if identities(faults) & identities(self.active()):
@@ -439,6 +441,8 @@ class Faults:
                 raise AssertionError(f"{fault} did not last until its block ended: {why}")
             if fault.name in idle and (fault.must_hit or fault.is_only_for_host):
                 self._give_no_verdict(fault, idle[fault.name], began)
+            if why := self._timeline.bypassed(fault):
+                raise NothingDropped(f"undecided: {why}")
 
     def _give_no_verdict(self, fault: Fault, why: str, began: float) -> None:
         """Raise NothingDropped for a fault that had nothing to act on.
@@ -467,6 +471,11 @@ class Faults:
 def fault_kinds() -> tuple[FaultKind, ...]:
     """Return each kind of fault, with its name as `mode`, and the `targets` and `settings` that it takes."""
     return tuple(REGISTRY.values())
+
+
+def _is_judged_without_traffic(fault: Fault) -> bool:
+    may_spare_the_test = fault.traffic is not None and not fault.has_named_peers
+    return fault.must_hit or fault.is_only_for_host or may_spare_the_test
 
 
 def _seed(given: int | None) -> int:

@@ -143,6 +143,16 @@ class Lab:
         return self._lab.options.name
 
     @property
+    def environment(self) -> str:
+        """The lab's own name, as `status` and reports show it."""
+        state = self._lab.store.read()
+        if state is not None:
+            return state.owner.environment
+        with suppress(ForgeError):
+            return self._lab.load().environment.metadata.name
+        return self._lab.root.name
+
+    @property
     def state_dir(self) -> Path:
         """The directory in which Forge keeps this lab's state and generated secrets."""
         return self._lab.state_dir
@@ -250,7 +260,7 @@ class Lab:
 
     def status(self) -> LabStatus:
         """Observe and probe every resource. `.ok` tells whether all are healthy and free of drift."""
-        with self._runner.reading() as options:
+        with self._runner.reading() as options, self._timeline.connecting_for_forge():
             return status.status(self._lab, self._runner.note, options)
 
     def monitor(self) -> Monitor:
@@ -392,7 +402,8 @@ class Lab:
             raise invalid("`exec` has no command", "pass the program and its arguments after the service")
         host, instance = services.running_service(self._lab, service)
         found = host.service_command(instance, argv)
-        return _run(argv, found.argv, found.env, found.cwd, check, timeout)
+        with self._timeline.connecting_for_forge():
+            return _run(argv, found.argv, found.env, found.cwd, check, timeout)
 
     def kubectl(
         self, cluster: str, *arguments: str, check: bool = True, timeout: Duration = "60s"
@@ -520,7 +531,7 @@ class Lab:
         # observed.
         with suppress(ForgeError):
             self._timeline.find_crashes()
-        page = render_page(self._timeline, title or self.config.parent.name, failure, links, self.masker())
+        page = render_page(self._timeline, title or self.environment, failure, links, self.masker())
         (folder / "timeline.html").write_text(page, encoding="utf-8", errors="replace")
         return folder / "timeline.html"
 

@@ -1,10 +1,11 @@
 """Collect the faults, crashes, traffic and measured times of a test."""
 
 import math
+import sys
 import threading
 import time
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 
@@ -19,11 +20,11 @@ from forge.app.faults import checks
 from forge.app.faults.entrances import (
     Endpoint,
     OwnConnections,
-    SocketTable,
     endpoints_since,
     read_socket_table,
 )
 from forge.app.faults.inject import active_faults
+from forge.app.faults.sent_data import SendWatch
 from forge.app.outsiders import OutsiderWatch
 from forge.app.run_options import RunOptions
 from forge.app.services import service_runs
@@ -72,8 +73,9 @@ class Timeline:
     _activity: dict[Activity, None] = field(default_factory=dict, repr=False)
     _lapses: dict[tuple[str, float], str] = field(default_factory=dict)
     _idle: dict[tuple[str, float], str] = field(default_factory=dict)
-    _sockets_before: dict[str, SocketTable | None] = field(default_factory=dict, repr=False)
+    _watches: dict[str, SendWatch] = field(default_factory=dict, repr=False)
     _spared: dict[tuple[str, float], str] = field(default_factory=dict, repr=False)
+    _bypassed: set[tuple[str, float]] = field(default_factory=set, repr=False)
     _runs: dict[str, ServiceRun] | None = None
     _inspected_at: float = 0.0
     _read_at: float = 0.0
@@ -133,9 +135,27 @@ class Timeline:
 
     def watch_connections(self, faults: Collection[Fault]) -> None:
         """Record this machine's connections as faults begin, to identify those made during them."""
-        table = read_socket_table()
+        watch = SendWatch()
         with self._lock:
-            self._sockets_before.update(dict.fromkeys((fault.name for fault in faults), table))
+            self._watches.update(dict.fromkeys((fault.name for fault in faults), watch))
+
+    @contextmanager
+    def connecting_for_forge(self) -> Iterator[None]:
+        """Keep the connections that begin during the block from counting as the test's own."""
+        with ExitStack() as stack:
+            if self._watches and not self._has_traffic_since(time.time()):
+                active = {fault.name for fault in active_faults(self.runner.lab) if not fault.has_named_peers}
+                for watch in {watch for name, watch in dict(self._watches).items() if name in active}:
+                    stack.enter_context(watch.looking_away())
+            yield
+
+    def _own_connections(self, fault_name: str) -> OwnConnections:
+        watch = self._watches.get(fault_name)
+        endpoints = endpoints_since(watch.table if watch else None, read_socket_table())
+        return OwnConnections(endpoints, dict(self.forwards))
+
+    def _has_traffic_since(self, since: float) -> bool:
+        return any(traffic.is_running for traffic in self.traffic) or bool(self.requests_since(since))
 
     def inspect(self) -> list[FaultSpan]:
         """Check for crashes and for faults that lost their effect or had none, and return all fault spans.
@@ -191,25 +211,45 @@ class Timeline:
             fault = faults.get(span.name)
             if fault is None or not (fault.traffic or fault.pod_traffic) or fault.has_named_peers:
                 continue
-            if (span.name, span.at) in self._spared or self._has_failure_between(span.at, math.inf):
+            key = (span.name, span.at)
+            has_traffic = self._has_traffic_since(span.at)
+            if (key in self._spared and has_traffic) or self._has_failure_between(span.at, math.inf):
                 continue
-            endpoints = endpoints_since(self._sockets_before.get(span.name), read_socket_table())
-            connections = OwnConnections(endpoints, dict(self.forwards))
-            text = checks.spared_client(self.runner.lab, fault, self.addresses.services, connections, options)
-            if text:
-                self._spared[span.name, span.at] = text
+            lab = self.runner.lab
+            addressed = self.addresses.services
+            connections = self._own_connections(span.name)
+            if text := checks.spared_client(lab, fault, addressed, connections, options):
+                self._spared[key] = text
+            watch = self._watches.get(span.name)
+            if not text or has_traffic or watch is None:
+                continue
+            if checks.has_sent_past_fault(lab, fault, watch.read(), connections, addressed, options):
+                self._bypassed.add(key)
 
-    def note_spared_clients(self, faults: Collection[Fault]) -> None:
+    def bypassed(self, fault: Fault) -> str:
+        """Return a message if the test sent data past this fault, and no traffic's assertion will say so."""
+        span = next((span for span in reversed(self.faults()) if span.name == fault.name), None)
+        if span is None or (span.name, span.at) not in self._bypassed or self._has_traffic_since(span.at):
+            return ""
+        return span.spared_client
+
+    def note_spared_clients(self, faults: Collection[Fault], *, has_failed: bool = False) -> None:
         """Add a note for each of these ending faults that has spared the test's own connection.
 
-        It is also logged if no traffic met the fault, because no assertion will then report it.
+        Without traffic, no assertion reports that. It is then logged, if the test *has_failed* or has used
+        the connection.
         """
         names = {fault.name for fault in faults}
         for span in {span.name: span for span in self.faults() if span.name in names}.values():
             is_noted = any(one.text == span.spared_client and one.at >= span.at for one in self.events)
-            if span.spared_client and not is_noted:
+            if not span.spared_client or is_noted:
+                continue
+            has_traffic = bool(self.requests_since(span.at))
+            # Only Linux shows whether a connection was used.
+            may_be_used = (span.name, span.at) in self._bypassed or sys.platform != "linux"
+            if has_traffic or has_failed or may_be_used:
                 self.events.append(TimelineEvent(time.time(), NOTE, span.spared_client))
-                self.warn("" if self.requests_since(span.at) else span.spared_client)
+                self.warn("" if has_traffic else span.spared_client)
 
     def _has_failure_between(self, began: float, ended: float) -> bool:
         for traffic in self.traffic:
@@ -229,9 +269,7 @@ class Timeline:
         outcomes = [request.ok for request in self.requests_since(span.in_effect_at)]
         if not checks.needs_evidence(self.runner.lab, span.name, outcomes):
             return ""
-        endpoints = endpoints_since(self._sockets_before.get(span.name), read_socket_table())
-        connections = OwnConnections(endpoints, dict(self.forwards))
-        return checks.missing_evidence(self.runner.lab, span.name, connections, options)
+        return checks.missing_evidence(self.runner.lab, span.name, self._own_connections(span.name), options)
 
     @cached_property
     def _outsiders(self) -> OutsiderWatch:

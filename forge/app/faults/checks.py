@@ -4,16 +4,18 @@ These checks do not take the lab's lock.
 """
 
 from collections.abc import Collection
+from dataclasses import replace
 
 from forge.app.faults.bypassing_forwards import spared_forward
 from forge.app.faults.entrances import OwnConnections, reaches_through_relay
 from forge.app.faults.host_peer import spared_client_message
 from forge.app.faults.kinds import KINDS
+from forge.app.faults.sent_data import SentData
 from forge.app.faults.view import LabView
 from forge.app.lab import LocatedLab
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.app.systems import system_of
-from forge.plan.faults.records import HOST, Fault
+from forge.plan.faults.records import HOST, Fault, FaultMode
 
 
 def lapses(lab: LocatedLab, request: RunOptions = DEFAULTS) -> dict[str, str]:
@@ -75,6 +77,43 @@ def spared_client(
         if not reaches_through_relay(connections, target.name, lab.load().environment.spec, state, listeners):
             return ""
     return spared_client_message(fault, state.resources)
+
+
+def has_sent_past_fault(
+    lab: LocatedLab,
+    fault: Fault,
+    sent: SentData,
+    own: OwnConnections,
+    addressed: Collection[str],
+    request: RunOptions,
+) -> bool:
+    """Return True if the test has sent data to the target of a network fault that spares this machine.
+
+    Args:
+        addressed: The services whose address the test has asked for.
+    """
+    view = _view(lab, request)
+    if view is None:
+        return False
+    connections = replace(own, endpoints=sent.by_this_process | sent.new)
+    if fault.traffic is None:
+        return bool(spared_forward(view, fault, connections))
+    target = fault.traffic.target
+    listeners = view.factories.host(view.state.runtime).listeners(target) or ()
+    spec = lab.load().environment.spec
+    if reaches_through_relay(connections, target.name, spec, view.state, listeners):
+        return True
+    addresses = {listener.address for listener in listeners}
+    if addresses & sent.by_this_process:
+        return True
+    if target.name not in addressed or not addresses & sent.new:
+        return False
+    # The relay behind a published port connects from localhost too, even for a client that sends nothing.
+    if reaches_through_relay(own, target.name, spec, view.state, listeners):
+        return False
+    # A service that calls localhost is relayed from there, unless the fault lets no connection through.
+    is_cut = fault.mode in (FaultMode.PARTITION, FaultMode.REFUSE)
+    return is_cut or not view.adapters.links.has_met_traffic(view.topology, fault.traffic.paths, fault.at)
 
 
 def needs_evidence(lab: LocatedLab, name: str, outcomes: Collection[bool]) -> bool:

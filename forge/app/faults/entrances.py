@@ -59,7 +59,7 @@ def read_socket_table() -> SocketTable | None:
     is_closed = set()
     for one in sockets:
         if one.laddr and one.raddr:
-            ends = (_endpoint(*one.laddr), _endpoint(*one.raddr))
+            ends = (endpoint_of(*one.laddr), endpoint_of(*one.raddr))
             if one.status == psutil.CONN_TIME_WAIT:
                 is_closed.add(ends)
             else:
@@ -67,7 +67,7 @@ def read_socket_table() -> SocketTable | None:
     return SocketTable(frozenset(is_open), frozenset(is_closed))
 
 
-def _endpoint(address: str, port: int) -> Endpoint:
+def endpoint_of(address: str, port: int) -> Endpoint:
     return address.removeprefix("::ffff:"), port
 
 

@@ -22,6 +22,7 @@ from forge.embedded.node.kubelet.pod_logs import PodLogs
 from forge.embedded.node.names import ClusterNames
 from forge.embedded.node.objects import ObjectClient
 from forge.embedded.process.kernel import descriptors
+from forge.embedded.process.network import pod_calls
 from forge.embedded.process.network.lab_network import Network
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
@@ -51,7 +52,8 @@ async def run(running: RunningCluster) -> None:
     folder = settings.folder.resolve() / "node"
     folder.mkdir(mode=0o700, exist_ok=True)
     folder.chmod(0o700)  # it holds Secret volumes
-    network = Network(ClusterNames(ObjectClient(cluster, "dns"), settings.lab_services).visible_to)
+    names = ClusterNames(ObjectClient(cluster, "dns"), settings.lab_services)
+    network = Network(names.visible_to, pod_calls=pod_calls.PodCalls(folder.parent / pod_calls.FOLDER))
     supervisor = Supervisor(folder / "processes", _scope(running), network)
     site = KubeletConfig(
         cluster=cluster,

@@ -10,6 +10,7 @@ from pathlib import Path
 from forge.embedded.lb import encounters, partition
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.faults import sessions
+from forge.embedded.process.network import pod_calls
 from forge.embedded.process.spec import ProcessPhase
 from forge.errors import OperationFailed
 from forge.host.clusters.state_files import ClusterDirectory, cluster_names
@@ -46,6 +47,13 @@ def partition_has_met_traffic(state_dir: Path, since: float) -> bool:
     """
     folders = [data_folder(state_dir, name) for name in embedded_clusters(state_dir)]
     return any(encounters.has_happened(folder, encounters.PARTITION, since) for folder in folders)
+
+
+def pods_have_called(state_dir: Path, cluster: str, address: str) -> bool:
+    """Return whether a running container of an embedded cluster has connected to this address."""
+    folder = data_folder(state_dir, cluster)
+    running = [status.name for status in partition.pod_processes(folder)]
+    return pod_calls.has_called(folder / pod_calls.FOLDER, running, address)
 
 
 def publish(state_dir: Path, texts: Mapping[str, str], file: str, receipt: str) -> None:

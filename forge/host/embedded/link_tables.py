@@ -110,13 +110,30 @@ class EmbeddedLinks:
                 peers = " ".join(f"--peer {peer.name}" for peer in (*refusal.peers, HOST))
                 hint = f"refuse this machine too, with {peers}"
             raise ToolMissing("FG0795", what, why=why or of_pods, hint=hint, changed=False)
+        if why := self._why_pods_are_spared(refusal):
+            hint = (
+                "stop or pause the service, run the lab on Docker, or name the services to refuse with --peer"
+            )
+            raise ToolMissing("FG0795", what, why=why, hint=hint, changed=False)
         if HOST in refusal.peers:
             host_peer.prepare(self._client, refusal.target, is_cut=True)
-        return [of_pods] if clusters else []
+        return []
+
+    def _why_pods_are_spared(self, refusal: Refusal) -> str:
+        """Return a reason if pods call the target of a refusal that is meant for them too, or else ""."""
+        clusters = [peer.name for peer in refusal.peers if peer.kind == "cluster"]
+        target = self._client.status(refusal.target.name) if clusters else None
+        if target is None or not target.address:
+            return ""
+        for cluster in clusters:
+            if embedded_faults.pods_have_called(self._state_dir, cluster, target.address):
+                return f"pods in {cluster} call it, and the embedded runtime cannot refuse their connections"
+        return ""
 
     def refusal_lapse(self, wanted: Topology, refusal: Refusal) -> str:  # noqa: ARG002 - the supervisor knows
         report = self._report()
-        return refusals.why_escaped(refusal, report) or refusals.why_not_applied(refusal, report)
+        why = refusals.why_escaped(refusal, report) or refusals.why_not_applied(refusal, report)
+        return why or self._why_pods_are_spared(refusal)
 
     def has_refused(self, wanted: Topology, refusal: Refusal, since: float) -> bool:  # noqa: ARG002 - the supervisor knows
         pairs = {(caller, refusal.target.name) for caller in refusals.callers(refusal)}

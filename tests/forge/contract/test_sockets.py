@@ -164,7 +164,9 @@ def inject(lab, kind, target, direction=None):
     if kind in SETTINGS and lab.fault.why_no_netem():
         pytest.skip(lab.fault.why_no_netem())
     settings = {"direction": direction} if direction else SETTINGS.get(kind, {})
-    return getattr(lab.fault, kind)(target, **settings)
+    # The witnesses take their orders through the published ports, so the fault names the peer that it means.
+    peers = {"peers": OTHER[target]} if settings else {}
+    return getattr(lab.fault, kind)(target, **settings, **peers)
 
 
 @pytest.mark.parametrize(
@@ -212,13 +214,13 @@ def test_a_delay_holds_packets_back_and_a_loss_drops_some(witnesses):
     if lab.fault.why_no_netem():
         pytest.skip(lab.fault.why_no_netem())
     stream = witnesses.connect("a")
-    with lab.fault.delay("a", by="2s"):
+    with lab.fault.delay("a", by="2s", peers="b"):
         sent_at = time.monotonic()
         witnesses.ask("a", "send", stream, "late")
         witnesses.expect(["late"], "b", "received", stream)
         assert time.monotonic() - sent_at >= 2
     command = ("datagram", witnesses.addresses["b"], False)
-    with lab.fault.loss("a", percent=30), ThreadPoolExecutor(8) as pool:
+    with lab.fault.loss("a", percent=30, peers="b"), ThreadPoolExecutor(8) as pool:
         answers = list(pool.map(lambda _: witnesses.ask("a", *command), range(400)))
     # Each direction loses 30%, so 51% of the round trips fail: 204, give or take five standard deviations.
     assert 154 <= answers.count("silent") <= 254
@@ -240,7 +242,7 @@ def test_a_suspended_lab_keeps_its_connections(witnesses):
 
 def test_a_keepalive_notices_a_partition(witnesses):
     stream = witnesses.connect("a", keepalive=True)
-    with witnesses.lab.fault.partition("b"):
+    with witnesses.lab.fault.partition("b", peers="a"):
         witnesses.expect(["closed"], "a", "received", stream)
         assert witnesses.ask("b", "received", stream) == []
 

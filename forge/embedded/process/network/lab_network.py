@@ -26,6 +26,7 @@ from forge.embedded.process.kernel.socket_calls import SocketCall, why_unsupport
 from forge.embedded.process.listeners import Target, loopback_of
 from forge.embedded.process.network import machine_resolver
 from forge.embedded.process.network.localhost import Localhost
+from forge.embedded.process.network.pod_calls import PodCalls
 from forge.embedded.process.network.udp_nat import UdpNat
 from forge.embedded.process.relays.peer_relay import begin_connect, in_family
 from forge.embedded.process.spec import OPT_OUT, ProcessSpec
@@ -55,11 +56,15 @@ class Network:
     Args:
         names: Returns the DNS names that a service or pod can look up.
         switch: Applies the links and network faults between services. None for pods, which have no links.
+        pod_calls: Records where pods connect to. None for services.
     """
 
-    def __init__(self, names: Callable[[Host], Names], switch: Switch | None = None) -> None:
+    def __init__(
+        self, names: Callable[[Host], Names], switch: Switch | None = None, pod_calls: PodCalls | None = None
+    ) -> None:
         self._loop = asyncio.get_running_loop()
         self._switch = switch
+        self._pod_calls = pod_calls
         self._hosts: dict[str, Host] = {}  # by process name
         self._attached: set[str] = set()  # the processes that run with the filter
         # The processes whose last run had the filter, even if they have exited since.
@@ -168,6 +173,8 @@ class Network:
             self._nat.forget(host)
         if self._switch is not None:
             self._switch.forget(name)
+        if self._pod_calls is not None:
+            self._pod_calls.forget(name)
 
     def _on_ready(self, caller: _Caller, listener: int) -> None:
         events = _events(listener)
@@ -275,6 +282,8 @@ class Network:
             return errno.ECONNREFUSED
         if target.localhost_of is None and loopback_of(wanted) and own.type == socket.SOCK_STREAM:
             return self._connect_to_machine(caller, own, wanted)
+        if self._pod_calls is not None and own.type == socket.SOCK_STREAM and wanted[0].startswith("127."):
+            self._pod_calls.note(caller.process, wanted[0])
         code = None
         if self._switch is not None:
             code = self._switch.connect(caller.process, own, target, partial(self._note_unseen, caller))

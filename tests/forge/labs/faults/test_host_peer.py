@@ -10,6 +10,7 @@ import time
 from contextlib import ExitStack, contextmanager, nullcontext
 from pathlib import Path
 
+import httpx
 import pytest
 
 from forge.api import unique_values
@@ -221,13 +222,52 @@ def test_a_delay_that_would_miss_an_open_connection_is_refused(lab):
     assert lab.fault.active() == ()
 
 
-@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
-@pytest.mark.parametrize(("peers", "is_warned"), [((), True), ("host", False)])
-def test_a_fault_that_misses_the_tests_own_client_shows_the_line_with_host(lab, caplog, peers, is_warned):
-    lab.address("db")
-    with caplog.at_level(logging.WARNING, "forge"), lab.fault.partition("db", peers=peers):
-        assert is_silent(lab.address("db")) != is_warned
-    assert ('lab.fault.partition("db", peers="host")' in caplog.text) == is_warned
+SEND = (
+    "import socket, sys; db = socket.create_connection(('127.0.0.1', sys.argv[1])); db.send(b'x'); db.recv(1)"
+)
+
+
+@pytest.mark.parametrize("way", ["held connection", "new connection", "another program"])
+def test_a_block_fails_if_the_test_has_sent_data_past_its_fault(lab, way):
+    address = tuple(lab.address("db"))
+    with connect(address) as held:
+        send = {
+            "held connection": lambda: round_trip_s(held),
+            "new connection": lambda: call(address),
+            "another program": lambda: subprocess.run(
+                [sys.executable, "-ISc", SEND, str(address[1])], check=True
+            ),
+        }[way]
+        with pytest.raises(NothingDropped, match='partition\\("db", peers="host"'), lab.fault.partition("db"):
+            send()
+    assert lab.fault.active() == ()
+
+
+def test_a_test_that_has_only_seeded_the_target_passes(lab, caplog):
+    with connect(tuple(lab.address("db"))) as seeding:
+        round_trip_s(seeding)
+        call(lab.address("db"))
+        with ExitStack() as pool, lab.fault.partition("db"):
+            pool.enter_context(connect(tuple(lab.address("db"))))
+            call(lab.address("web"))
+            assert lab.status().ok
+            assert lab.exec("db", *ECHO, "127.0.0.1").stdout == "hello"
+    assert "not affected" not in caplog.text
+
+
+def test_a_server_on_localhost_tells_the_test_from_another_service(request, tmp_path):
+    port = free_port()
+    server = {"name": "db", "command": f"python3 -m http.server {port} --bind 127.0.0.1", "job": False}
+    server["healthCheck"] = {"type": "tcp", "port": port}
+    poll = f"while sleep 0.1; do python3 -ISc 'import socket; socket.create_connection((\"127.0.0.1\", {port}))'; echo; done"
+    write_lab(tmp_path, services=[server, {"name": "web", "command": ["sh", "-c", poll], "job": False}])
+    with running_lab(request, "embedded", tmp_path, None) as lab:
+        url = f"http://{lab.address('db')}/"
+        with lab.fault.delay("db", by="10ms"):
+            polls = len(lab.logs("web"))
+            lab.wait_until(lambda: len(lab.logs("web")) > polls + 2 and lab.status().ok, within=PATIENCE_S)
+        with pytest.raises(NothingDropped, match="own connection to db"), lab.fault.partition("db"):
+            httpx.get(url, trust_env=False, verify=False)
 
 
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
@@ -329,8 +369,7 @@ def test_a_service_called_host_keeps_its_name(request, tmp_path, caplog):
         with lab.fault.partition("db", peers="host") as injection:
             call(lab.address("db"))
         assert [fault.name for fault in injection.faults] == ["partition:db:host"]
-        with lab.fault.partition("db"):
+        with pytest.raises(NothingDropped, match="--peer machine/host"), lab.fault.partition("db"):
             call(lab.address("db"))
-        assert "--peer machine/host" in caplog.text
         with lab.fault.partition("db", peers="machine/host"):
             assert is_silent(lab.address("db"))

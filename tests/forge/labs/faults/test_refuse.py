@@ -1,5 +1,6 @@
 """`fault refuse` resets and refuses its peers' connections to a service, and affects nothing else."""
 
+import json
 import socket
 import sys
 from contextlib import ExitStack
@@ -14,6 +15,7 @@ from forge.plan.faults.calls import Call
 from tests.forge.kit.desktop import DESKTOP_ADDRESS, desktop_address
 from tests.forge.kit.runtime_labs import running_lab, write_lab
 from tests.forge.labs.faults.test_host_peer import ECHO, call, connect, echo_lab, round_trip_s, ways_to
+from tests.forge.ui.test_page import deployment
 from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
 
@@ -70,7 +72,7 @@ def test_all_other_services_lose_their_idle_connections_and_are_refused(lab):
         inbound = [hold(stack, lab, caller, "db") for caller in ("web", "other")]
         outbound = hold(stack, lab, "db", "web")
         own = stack.enter_context(connect(ways_to(lab, "db")[1]))
-        with lab.fault.refuse("db"):
+        with pytest.raises(NothingDropped, match="own connection to db"), lab.fault.refuse("db"):  # noqa: PT012
             assert [one.recv(100) for one in inbound] == [b"ConnectionResetError"] * 2
             assert dial(lab, "web", "db") == "ConnectionRefusedError"
             assert is_still_held(outbound)
@@ -144,6 +146,32 @@ def test_a_block_that_fails_says_that_the_tests_own_client_was_spared(lab, caplo
     with connect(tuple(lab.address("db"))), pytest.raises(LookupError), lab.fault.refuse("db"):
         raise LookupError
     assert 'lab.fault.refuse("db", peers="host")' in caplog.text
+
+
+@pytest.mark.long
+@pytest.mark.needs("kubectl")
+def test_an_embedded_refusal_stops_only_if_pods_call_its_target(request, tmp_path):
+    port = free_port()
+    connect_once = f"import socket; socket.create_connection(('db', {port}))"
+    script = f'until python3 -ISc "{connect_once}"; do sleep 0.1; done; echo called; exec sleep 600'
+    (tmp_path / "pod.yaml").write_text(json.dumps(deployment("client", script, "app:1")))
+    write_lab(
+        tmp_path,
+        images=[{"name": "app:1", "process": []}],
+        clusters=[{"name": "dev", "stacks": ["client"]}],
+        stacks={"client": {"steps": [{"type": "manifest", "path": "pod.yaml"}]}},
+        services=[
+            {"name": name, "command": f"python3 -m http.server {port}", "job": False}
+            for name in ("db", "web")
+        ],
+    )
+    with running_lab(request, "embedded", tmp_path, None) as lab:
+        lab.wait_until(lambda: "called" in lab.kubectl("dev", "logs", "deploy/client").stdout, within=60)
+        with pytest.raises(ToolMissing) as refusal:
+            lab.fault.refuse("db")
+        assert ("pods in dev call it" in refusal.value.why, lab.fault.active()) == (True, ())
+        lab.fault.refuse("db", peers="web")
+        lab.fault.refuse("web")
 
 
 def test_it_is_rejected_while_a_partition_would_drop_its_resets(lab):
