@@ -369,7 +369,7 @@ def _run_scenarios(lab: GridLab, job: _Job, on_step: StepCallback, cancel: threa
     ]
     delays = [delay for record in records for delay in accept_delays(record)]
     return RunReport(
-        environment=lab.name or lab.config.parent.name,
+        environment=lab.api.environment,
         runtime=runtime,
         machine=", ".join(machine()),
         at=started,

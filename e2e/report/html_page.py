@@ -23,7 +23,7 @@ def render_page(result: RunReport) -> str:
         (
             '<!doctype html><html lang="en"><meta charset="utf-8">',
             '<meta name="viewport" content="width=device-width, initial-scale=1">',
-            f"<title>grid-e2e: {verdict}</title>",
+            f"<title>{escape(result.environment)}: {verdict}</title>",
             f"<style>{PAGE_STYLE}</style><h1>{escape(result.environment)}: ",
             f'<span class="{"ok" if result.ok else "bad"}">{verdict}</span></h1>',
             f'<p class="dim">{when} on {escape(result.runtime)}, {escape(result.machine)}. ',

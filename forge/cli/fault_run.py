@@ -241,11 +241,6 @@ class FaultRun(ABC):
             )
             rounds.restart(sorted(restarted))
 
-    def _lab_name(self) -> str:
-        located = self.rounds.located
-        state = located.store.read()
-        return state.owner.environment if state else located.root.name
-
     def _publish(self, result: Report) -> None:
         """Print the summary, and write the JSON, JUnit XML, HTML timeline and logs to the report folder."""
         rounds = self.rounds
@@ -257,7 +252,7 @@ class FaultRun(ABC):
             text = json.dumps(result.data, indent=2) + "\n"
             (folder / f"{rounds.command}.json").write_text(text, encoding="utf-8")
             (folder / "junit.xml").write_text(result.junit, encoding="utf-8")
-            title = f"fault {rounds.command} of {self._lab_name()}"
+            title = f"fault {rounds.command} of {rounds.lab.environment}"
             timeline = str(rounds.save_report(folder, title, result.opening))
         self.console.line(f"Timeline and logs: {timeline}")
         # An application that is stuck often passes its health checks, so `status` may show nothing.

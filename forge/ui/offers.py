@@ -73,25 +73,12 @@ def offers(lab: Snapshot, item_id: str, chosen: Mapping[str, str]) -> list[Group
     duration = _DURATION.of(chosen)
     whole = [_injection(mode, item.id, duration=duration) for mode in _modes(item)]
     network, choices = _network(lab, item, chosen)
-    network = _with_restores(network, item.faults)
-    restores = [one for one in map(_restore, item.faults) if one not in network]
+    restores = [_restore(name) for name in item.faults]
     lasts = [_DURATION] if whole or network else []
     if item.kind in ("service", "workload") and whole and network:
         return [Group("Faults", restores + whole, lasts), Group("Network faults", network, lasts + choices)]
     everything = restores + whole + network
     return [Group("Faults", everything, [*lasts, *choices])] if everything else []
-
-
-def _with_restores(buttons: Sequence[FaultButton], faults: Sequence[str]) -> list[FaultButton]:
-    """Return the buttons of network faults, each followed by those that restore its active faults."""
-    listed = []
-    for button in buttons:
-        listed.append(button)
-        # Such a fault is named MODE[-DIRECTION]:TARGET[:PEERS].
-        listed += [
-            _restore(name) for name in faults if name.startswith((f"{button.action}:", f"{button.action}-"))
-        ]
-    return listed
 
 
 def _runs(item: Item) -> bool:
@@ -127,11 +114,9 @@ def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list
             return [], []
         peers = Choice("peer", "With", (("", "all others"), *_peers_in_cluster(lab, item)))
         target, peer, choices, ways = item.id, peers.of(chosen), [peers], ("outgoing", "incoming")
-    elif item.on_lab_network and _runs(item):
-        peers = Choice("peer", "With", (("", "all others"), *_peers(lab, item)))
+    elif item.on_lab_network and _runs(item) and _peers(lab, item):
+        peers = Choice("peer", "With", _peers(lab, item))
         target, peer, choices, ways = item.id, peers.of(chosen), [peers], ("outgoing", "incoming")
-        if len(peers.values) == 1:
-            return [], []
     else:
         return [], []
     direction = Choice("direction", "Traffic", (("", "both ways"), ("out", ways[0]), ("in", ways[1])))
@@ -147,10 +132,18 @@ def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list
     return found, [*choices, direction, *amounts]
 
 
-def _peers(lab: Snapshot, item: Item) -> Iterator[tuple[str, str]]:
+def _peers(lab: Snapshot, item: Item) -> tuple[tuple[str, str], ...]:
+    """Return the peers that a network fault of a service or a cluster can have, with their labels."""
+    peers = []
     for other in lab.items:
         if other.on_lab_network and other.health is not ItemHealth.ABSENT and other.id != item.id:
-            yield other.id, other.name
+            peers.append((other.id, other.name))
+    if peers:
+        peers.insert(0, ("", "all but this machine"))
+    if item.kind == "service":
+        is_name_taken = any(lab.item(f"{kind}/host") for kind in ("service", "cluster"))
+        peers.append(("machine/host" if is_name_taken else "host", "this machine"))
+    return tuple(peers)
 
 
 def _peers_in_cluster(lab: Snapshot, item: Item) -> Iterator[tuple[str, str]]:

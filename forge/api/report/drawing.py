@@ -17,6 +17,8 @@ h1{margin:0}h2{margin:2.5rem 0 .2rem}.dim{color:var(--dim)}.ok{color:var(--ok)}.
 table{border-collapse:collapse;margin:.8rem 0}
 td,th{padding:.25rem .8rem;text-align:left;border-bottom:1px solid var(--line)}
 td.n{text-align:right;font-variant-numeric:tabular-nums;white-space:nowrap}
+@media (max-width:600px){td,th{padding-inline:.3rem}td.n{white-space:normal}
+table{display:block;overflow-x:auto}}
 svg{width:100%;background:var(--card);border:1px solid var(--line);border-radius:6px;margin:.6rem 0}
 svg text{font:11px system-ui,sans-serif;fill:currentColor}svg .time{fill:var(--dim);font-size:10px}
 svg .base{stroke:var(--line)}svg .revision{fill:#7c3aed}svg line.fault{stroke:var(--bad);stroke-dasharray:3 3}

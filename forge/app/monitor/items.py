@@ -8,8 +8,9 @@ from dataclasses import replace
 
 from forge.app.monitor.clusters import Workload, recorded_workloads
 from forge.app.monitor.drift import Drift, item_of
+from forge.app.monitor.forwards import LiveForward
 from forge.app.monitor.polled_value import Result
-from forge.app.monitor.services import LiveService
+from forge.app.monitor.services import NOT_CHECKED, LiveService
 from forge.app.monitor.views import Item, ItemHealth, Run
 from forge.frozen import Frozen
 from forge.plan.faults.records import POD, FaultMode, FaultTarget, TargetType
@@ -33,7 +34,6 @@ class LabObservations(Frozen):
         spec: The contents of forge.yaml, or None if the file is invalid.
         state: The lab's recorded state, which is empty if the lab is down.
         drift: How the lab differs from forge.yaml, or None if that has not been read since the last change.
-        forwards: Why each forward does not work, or "" if it does.
     """
 
     spec: EnvironmentSpec | None
@@ -42,7 +42,7 @@ class LabObservations(Frozen):
     services: Result[dict[Key, LiveService]]
     clusters: Mapping[str, Result[tuple[Workload, ...]]]
     drift: Drift | None
-    forwards: Result[dict[Key, str]]
+    forwards: Result[dict[Key, LiveForward]]
 
     def names(self, kind: str) -> list[str]:
         """Return the names of the lab's clusters or services, depending on *kind*.
@@ -153,23 +153,34 @@ def _clusters(found: LabObservations) -> Iterator[Item]:
 
 def _forwards(found: LabObservations, cluster: Item) -> Iterator[Item]:
     for forward in found.spec.forwards if found.spec else ():
-        if forward.cluster != cluster.name:
-            continue
-        key = Key("forward", forward.name)
-        binding = forward_binding(forward, found.state.allocation.ports)
-        address = binding.endpoint if binding.host else ""
-        drift = found.drift.found.get(key, ()) if found.drift and key in found.state.resources else ()
-        verdict = _forward(found, key, address)
-        yield Item(str(key), "forward", forward.name, *verdict, drift, parent=cluster.id, caption=address)
+        if forward.cluster == cluster.name:
+            binding = forward_binding(forward, found.state.allocation.ports)
+            yield _forward(
+                found, Key("forward", forward.name), binding.endpoint if binding.host else "", cluster
+            )
+    # A forward that has left forge.yaml serves until the next `up`. Its record does not name its cluster.
+    if cluster.name == found.names("cluster")[0]:
+        declared = {forward.name for forward in found.spec.forwards} if found.spec else set()
+        for key, live in (found.forwards.value or {}).items():
+            if key.name not in declared:
+                yield _forward(found, key, live.address, cluster)
 
 
-def _forward(found: LabObservations, key: Key, address: str) -> Verdict:
-    if recorded := _recorded_verdict(found, key):
-        return recorded
-    problem = (found.forwards.value or {}).get(key)
-    if problem is None or (problem and found.run):
-        return ItemHealth.UNKNOWN, address, found.forwards.error
-    return ItemHealth.FAILING if problem else ItemHealth.HEALTHY, address, problem
+def _forward(found: LabObservations, key: Key, address: str, cluster: Item) -> Item:
+    live = (found.forwards.value or {}).get(key, LiveForward(None))
+    drift = found.drift.found.get(key, ()) if found.drift and key in found.state.resources else ()
+    verdict = _recorded_verdict(found, key) or _forward_verdict(found, live, address)
+    return Item(
+        str(key), "forward", key.name, *verdict, drift, parent=cluster.id, caption=address, is_old=live.is_old
+    )
+
+
+def _forward_verdict(found: LabObservations, live: LiveForward, address: str) -> Verdict:
+    if live.problem is None:
+        return ItemHealth.UNKNOWN, address, found.forwards.error or NOT_CHECKED
+    if live.problem:
+        return ItemHealth.FAILING, "not working", live.problem
+    return ItemHealth.HEALTHY, address, ""
 
 
 def _recorded_verdict(found: LabObservations, key: Key) -> Verdict | None:
@@ -255,7 +266,8 @@ def _services(found: LabObservations) -> Iterator[Item]:
         has_ended = is_read and (live is None or live.live.phase not in (Phase.RUNNING, Phase.STARTING))
         if has_ended and item.health is ItemHealth.FAILING:
             item = replace(item, reason=f"{item.reason}; `praxis-forge service start {name}` starts it")
-        yield replace(item, caption=address, attached=on_lab_network, has_ended=has_ended)
+        is_old = live is not None and live.is_old and not found.is_changing(item.id)
+        yield replace(item, caption=address, attached=on_lab_network, has_ended=has_ended, is_old=is_old)
 
 
 def _service(found: LabObservations, key: Key) -> Verdict:

@@ -23,12 +23,13 @@ from forge.app.monitor import timeline
 from forge.app.monitor.clusters import LOG_LINES, ClusterReader, Workload
 from forge.app.monitor.drift import Drift, dependencies, read_drift
 from forge.app.monitor.files import WatchedFiles
-from forge.app.monitor.forwards import forward_problems
+from forge.app.monitor.forwards import LiveForward, read_forwards
 from forge.app.monitor.items import LabObservations, host_addresses, items, workload_id
 from forge.app.monitor.link_items import link_items
 from forge.app.monitor.merged_log import merged_lines
 from forge.app.monitor.polled_value import PolledValue, Result, describe
 from forge.app.monitor.services import LiveService, ServiceReader
+from forge.app.monitor.shared_read import SharedRead
 from forge.app.monitor.views import Details, Item, ItemHealth, LogTail, Notice, Snapshot
 from forge.app.reconcile.desired import RuntimeFactories, load_desired_state
 from forge.app.secrets import add_service_values
@@ -49,6 +50,7 @@ _DRIFT_AT_LEAST_EVERY_S = 120.0
 _MERGED_LINES = 1000
 _SEARCHED_LINES = 2000
 _SECRETS_WAIT_S = 5.0
+_FIRST_DRIFT_S = 5.0
 _TIMELINE = 100
 _BUSY = "busy"
 """The placeholder for the version of the lab's files while a command holds the lab's lock.
@@ -65,13 +67,23 @@ class _Session:
         self.identity = state.owner, state.runtime
         self.adapters = Adapters(lab, state.runtime, state.owner)
         self.host = open_host(state.runtime, lab.state_dir)
-        self.service_reader = ServiceReader(self.host, masker)
+        self.service_reader = ServiceReader(self.host, masker, lab.state_dir)
         self.services: PolledValue[dict[Key, LiveService]] = PolledValue(_HEALTH_AT_LEAST_EVERY_S)
-        self.forwards: PolledValue[dict[Key, str]] = PolledValue(_HEALTH_AT_LEAST_EVERY_S)
+        self.forwards: PolledValue[dict[Key, LiveForward]] = PolledValue(_HEALTH_AT_LEAST_EVERY_S)
         self.clusters: dict[str, tuple[ClusterReader, PolledValue[tuple[Workload, ...]]]] = {}
         self.drift: PolledValue[Drift] = PolledValue(_DRIFT_AT_LEAST_EVERY_S)
         self.desired: Mapping[Key, Desired] = {}
         self.needs: tuple[tuple[str, str], ...] = ()
+        self.merged_logs: dict[int, SharedRead[LogTail]] = {
+            _MERGED_LINES: SharedRead(),
+            _SEARCHED_LINES: SharedRead(),
+        }
+
+    def known_desired(self) -> Mapping[Key, Desired]:
+        """Return the resources with their health checks. They come with the first reading of the drift."""
+        if not self.desired:
+            self.drift.wait(_FIRST_DRIFT_S)
+        return self.desired
 
     def readings(self) -> list[PolledValue[Any]]:
         return [self.services, self.forwards, *(reading for _, reading in self.clusters.values())]
@@ -158,25 +170,29 @@ class Monitor:
         *search* filters them as in `log`.
         """
         _, session, state = self._find("")
+        tail = _SEARCHED_LINES if search.strip() else _MERGED_LINES
 
         def read() -> LogTail | None:
             if session is None:
                 return None
-            services = [one.live for one in (session.services.result.value or {}).values()]
-            tail = _SEARCHED_LINES if search.strip() else _MERGED_LINES
-            desired = partial(self._desired, session, state)
-            logs, notes = session.service_reader.unmasked_logs(services, desired, tail)
-            for name, (reader, reading) in tuple(session.clusters.items()):
-                if reading.is_overdue or reading.result.value is None:
-                    notes.append(f"The pods of {name} are not shown: the cluster does not answer.")
-                    continue
-                try:
-                    logs += reader.unmasked_logs(state, tail)
-                except (ForgeError, OSError) as error:
-                    notes.append(f"The pods of {name} are not shown: {self.mask(describe(error))}.")
-            return LogTail("\n".join([*merged_lines(logs, self._masker), *notes]))
+            # Reading and masking all logs can take seconds, and each typed letter is another search.
+            return session.merged_logs[tail].get(partial(self._read_merged_log, session, state, tail))
 
         return self._searched(read, search, _MERGED_LINES)
+
+    def _read_merged_log(self, session: _Session, state: State, tail: int) -> LogTail:
+        services = [one.live for one in (session.services.result.value or {}).values()]
+        desired = partial(self._desired, session, state)
+        logs, notes = session.service_reader.unmasked_logs(services, desired, tail)
+        for name, (reader, reading) in tuple(session.clusters.items()):
+            if reading.is_overdue or reading.result.value is None:
+                notes.append(f"The pods of {name} are not shown: the cluster does not answer.")
+                continue
+            try:
+                logs += reader.unmasked_logs(state, tail)
+            except (ForgeError, OSError) as error:
+                notes.append(f"The pods of {name} are not shown: {self.mask(describe(error))}.")
+        return LogTail("\n".join([*merged_lines(logs, self._masker), *notes]))
 
     def _searched(self, read: Callable[[], LogTail | None], search: str, most: int) -> LogTail:
         """Read a log, and return at most its last *most* lines that contain every word of *search*.
@@ -291,10 +307,11 @@ class Monitor:
         if stamp != _BUSY and not self._files.config_error and not is_halted:
             session.drift.refresh(partial(self._read_drift, session, state), stamp, _DRIFT_EVERY_S)
         # Services are not probed while a command runs, because the command makes its own health checks.
-        probed = {} if stamp == _BUSY else session.desired
-        session.services.refresh(partial(self._read_services, session, state, probed), stamp, _HEALTH_EVERY_S)
-        read_forwards = partial(forward_problems, session.adapters, state, probed)
-        session.forwards.refresh(read_forwards, stamp, _HEALTH_EVERY_S)
+        runs_checks = stamp != _BUSY
+        read_services = partial(self._read_services, session, state, runs_checks=runs_checks)
+        session.services.refresh(read_services, stamp, _HEALTH_EVERY_S)
+        read_own_forwards = partial(_read_forwards, session, state, runs_checks=runs_checks)
+        session.forwards.refresh(read_own_forwards, stamp, _HEALTH_EVERY_S)
         records = (r for key, r in state.resources.items() if key.kind == "cluster" and not r.stopped)
         names = [r.key.name for r in records if r.phase is RecordPhase.CREATED or stamp != _BUSY]
         session.clusters = {
@@ -309,11 +326,9 @@ class Monitor:
             one.wait(wait_s)
         return session
 
-    def _read_services(
-        self, session: _Session, state: State, desired: Mapping[Key, Desired]
-    ) -> dict[Key, LiveService]:
+    def _read_services(self, session: _Session, state: State, *, runs_checks: bool) -> dict[Key, LiveService]:
         system_of(self._lab).refresh()  # Compose may have added a replica to an attached project
-        return session.service_reader.services(state, desired)
+        return session.service_reader.services(state, session.known_desired(), runs_checks=runs_checks)
 
     def _read_drift(self, session: _Session, state: State) -> Drift:
         drift = read_drift(self._lab, state)
@@ -357,6 +372,11 @@ class Monitor:
             yield Notice(ItemHealth.FAILING, "The services cannot be read", self.mask(found.services.error))
         elif drift_error:
             yield Notice(ItemHealth.UNKNOWN, "Drift cannot be checked", self.mask(drift_error))
+
+
+def _read_forwards(session: _Session, state: State, *, runs_checks: bool) -> dict[Key, LiveForward]:
+    checked = session.known_desired() if runs_checks else {}
+    return read_forwards(session.adapters, state, checked, session.forwards.result.value or {})
 
 
 def _result[T](reading: PolledValue[T]) -> Result[T]:

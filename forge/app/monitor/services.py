@@ -3,6 +3,8 @@
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from pathlib import Path
 
 from forge.app.masker import Masker
 from forge.app.monitor.clusters import LOG_LINES
@@ -15,11 +17,13 @@ from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.host import Host, LogLine
 from forge.plan.readiness.lifetimes import with_exit_judged
 from forge.plan.reports.status import why_down
+from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
 from forge.state.model import State
 
-_UNKNOWN_SECRETS = "it was started with other settings or inputs, so its secrets cannot be masked"
+_UNKNOWN_SECRETS = "it was started with other settings, inputs or secrets, so its secrets cannot be masked"
+NOT_CHECKED = "its health has not been checked yet"
 
 
 class LiveService(Frozen):
@@ -33,6 +37,7 @@ class LiveService(Frozen):
         remark: A warning that does not make the service unhealthy.
         is_judged: False if Forge could not tell whether the service is healthy.
         endpoints: The addresses of the service's working ports, for a service without an image.
+        is_old: True if the health is from an earlier check of the same run.
     """
 
     live: Observed
@@ -41,6 +46,7 @@ class LiveService(Frozen):
     remark: str = ""
     is_judged: bool = True
     endpoints: tuple[str, ...] = ()
+    is_old: bool = False
 
     @property
     def facts(self) -> tuple[tuple[str, str], ...]:
@@ -63,15 +69,20 @@ class ServiceReader:
     Its methods raise ForgeError if the engine does not answer.
     """
 
-    def __init__(self, host: Host, masker: Masker) -> None:
+    def __init__(self, host: Host, masker: Masker, state_dir: Path) -> None:
         self._host = host
         self._masker = masker
+        self._secrets = state_dir.absolute() / "secrets"
         self._with_known_secrets: set[str] = set()
+        self._last_checked: dict[Key, LiveService] = {}
 
-    def services(self, state: State, desired: Mapping[Key, Desired]) -> dict[Key, LiveService]:
+    def services(
+        self, state: State, desired: Mapping[Key, Desired], *, runs_checks: bool = True
+    ) -> dict[Key, LiveService]:
         """Observe the lab's services, and return the state and health of each one that exists.
 
-        The health checks that *desired* defines are run on the running services.
+        The health checks that *desired* defines are run on the running services. Without
+        *runs_checks*, each keeps its last verdict.
         """
         names = {key: record.name for key, record in state.resources.items() if key.kind == "service"}
         look = Look(time.time(), faults_ended_at(state))
@@ -82,20 +93,39 @@ class ServiceReader:
             wanted = desired.get(live.key)
             record = state.resources[live.key]
             if live.phase is Phase.RUNNING:
-                report = service_health(self._host, wanted, live, look)
-                return LiveService(
+                checked = wanted if runs_checks else None
+                report = service_health(self._host, checked, live, look)
+                found = LiveService(
                     live,
                     report.probe,
                     remark="; ".join(report.remarks),
                     is_judged=report.is_judged,
                     endpoints=report.endpoints,
                 )
+                if checked is None or checked.resource is None:
+                    return self._unchecked(found)
+                self._last_checked[live.key] = found
+                # A secret's file may be deleted later, while the service still runs with its value.
+                self._knows_secrets(live, lambda: desired)
+                return found
             if wanted is not None:
                 live = with_exit_judged(live, wanted.lifetime, record)
             return LiveService(live, why_down=why_down(live, wanted, record))
 
         with ThreadPoolExecutor(8) as pool:
             return {one.live.key: one for one in pool.map(probe, own)}
+
+    def _unchecked(self, found: LiveService) -> LiveService:
+        """Return what is known of a running service whose health check was not run."""
+        if found.probe is not None and not found.probe.ok:
+            return found  # such as a recent crash, which needs no check
+        last = self._last_checked.get(found.live.key)
+        if last is not None and (last.live.id, last.live.started_at) == (
+            found.live.id,
+            found.live.started_at,
+        ):
+            return replace(last, live=found.live, is_old=True)
+        return replace(found, remark=NOT_CHECKED, is_judged=False)
 
     def log(
         self, live: Observed, desired: Callable[[], Mapping[Key, Desired]], tail: int = LOG_LINES
@@ -122,9 +152,24 @@ class ServiceReader:
     def _knows_secrets(self, live: Observed, desired: Callable[[], Mapping[Key, Desired]]) -> bool:
         if live.id not in self._with_known_secrets:
             resources = desired()
-            if live.key not in resources or resources[live.key].fingerprint not in ("", live.fingerprint):
+            if not self._is_as_started(resources.get(live.key), live):
                 return False
             with self._masker.learning() as known:
                 add_service_values(known, resources)
             self._with_known_secrets.add(live.id)
         return True
+
+    def _is_as_started(self, wanted: Desired | None, live: Observed) -> bool:
+        """Return True if forge.yaml and the lab's secrets still give the values that a service started with.
+
+        In the middle of a rotation a secret's file is missing. A service whose variables need it then has no
+        resource.
+        """
+        if wanted is None or not isinstance(wanted.resource, ServiceResource):
+            return False
+        for mount in wanted.resource.mounts:
+            if self._secrets in Path(mount.source).parents:
+                name = Path(mount.source).relative_to(self._secrets).parts[0]
+                if not (self._secrets / name / "value").exists():
+                    return False
+        return wanted.fingerprint in ("", live.fingerprint)

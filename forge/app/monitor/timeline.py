@@ -95,7 +95,8 @@ class HealthChanges:
     def observe(self, items: Iterable[Item], now: float) -> None:
         before, failing = self._failing, {}
         for item in (one for one in items if one.health is ItemHealth.FAILING):
-            text = f"{item.id} failing: {item.summary}"
+            name = item.id.replace("//", "/")  # a cluster-wide object has no namespace
+            text = f"{name} failing: {item.summary}"
             failing[item.id] = before.get(
                 item.id, TimelineEntry(now, None, item.health, text, item.reason, item.id)
             )
@@ -103,13 +104,23 @@ class HealthChanges:
         self._ended.extend(replace(entry, until=now) for name, entry in before.items() if name not in failing)
 
 
+def _is_network_fault_of(name: str, item_id: str) -> bool:
+    """Whether a name is that of a network fault on this item. Such a name is MODE:TARGET[:PEERS]."""
+    _, *target_and_peers = name.split(":")
+    return bool(target_and_peers) and item_id in (target_and_peers[0], f"service/{target_and_peers[0]}")
+
+
 def events(
     log: Sequence[Activity], changes: Iterable[TimelineEntry], item_id: str, mask: Callable[[str], str]
 ) -> tuple[ItemEvent, ...]:
     """Return a service's or link's latest events, newest first: Forge's actions, and observed failures."""
     found = [ItemEvent(c.at, mask(c.detail) or c.text, warning=True) for c in changes if c.item == item_id]
-    for entry in (one for one in log if one.subject == item_id and one.word != "started"):
-        if entry.word == "failed":
+    for entry in log:
+        if _is_network_fault_of(entry.subject, item_id) and entry.type in ("fault", "restore"):
+            found.append(ItemEvent(entry.at, entry.text or f"fault {entry.subject} restored"))
+        elif entry.subject != item_id or entry.word == "started":
+            continue
+        elif entry.word == "failed":
             found.append(ItemEvent(entry.at, mask(entry.text) or "failed", warning=True))
         else:
             found.append(ItemEvent(entry.at, f"{entry.text} {entry.word}".strip() or "restored"))

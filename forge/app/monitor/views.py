@@ -34,6 +34,7 @@ class Item(Frozen):
         attached: The name of `on_lab_network` in the constructor and in JSON.
         isolated: True for a cluster that a partition has cut off from the whole lab network.
         has_ended: True for a service that has exited or is missing.
+        is_old: True if the health is from an earlier check. Nothing is checked while a command runs.
     """
 
     id: str
@@ -52,6 +53,7 @@ class Item(Frozen):
     attached: bool = False
     isolated: bool = False
     has_ended: bool = False
+    is_old: bool = False
 
     @property
     def on_lab_network(self) -> bool:

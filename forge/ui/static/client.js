@@ -9,11 +9,11 @@ export function takeToken() {
 }
 
 // Resolve to the response's text. Rejects with an Error whose `status` is set if the server answered.
-export async function request(path, query = {}, body = undefined, limitMs = 0) {
+export async function request(path, query = {}, body = undefined, signal = null) {
   const response = await fetch(`api/${path}?${new URLSearchParams(query)}`, {
     method: body ? "POST" : "GET",
     body: body && JSON.stringify(body),
-    signal: limitMs ? AbortSignal.timeout(limitMs) : null,
+    signal,
     headers: { Authorization: `Bearer ${sessionStorage.getItem("token")}` },
   });
   const text = await response.text();
@@ -28,7 +28,7 @@ export class Poller {
   #report;
   #limitMs;
   #query = null;
-  #round = 0;
+  #pending = new AbortController();
   #timer;
   #last;
 
@@ -39,18 +39,27 @@ export class Poller {
     document.addEventListener("visibilitychange", () => this.refresh());
   }
 
-  // A query of null stops it.
-  follow(query) {
+  // A query of null stops it. With a delay, the request is sent only if no other query follows within that time.
+  follow(query, delayMs = 0) {
     [this.#query, this.#last] = [query, undefined];
-    this.refresh();
+    this.#cancel();
+    if (delayMs) this.#timer = setTimeout(() => this.refresh(), delayMs);
+    else this.refresh();
+  }
+
+  #cancel() {
+    clearTimeout(this.#timer);
+    this.#pending.abort();
+    this.#pending = new AbortController();
   }
 
   async refresh() {
-    const round = ++this.#round;
-    clearTimeout(this.#timer);
+    this.#cancel();
     if (!this.#query || document.hidden) return;
-    const answer = await request(this.#path, this.#query, undefined, this.#limitMs).catch((error) => error);
-    if (round !== this.#round) return;
+    const cancelled = this.#pending.signal;
+    const signal = this.#limitMs ? AbortSignal.any([cancelled, AbortSignal.timeout(this.#limitMs)]) : cancelled;
+    const answer = await request(this.#path, this.#query, undefined, signal).catch((error) => error);
+    if (cancelled.aborted) return;
     this.#timer = setTimeout(() => this.refresh(), this.#intervalMs);
     if (answer === this.#last) return;
     this.#last = answer;

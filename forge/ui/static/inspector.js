@@ -1,7 +1,7 @@
 // The side panel: the selected item, or the whole lab.
 
 import { byId, html, icon, render } from "./dom.js";
-import { clock } from "./text.js";
+import { clock, nameWithKind, summary } from "./text.js";
 
 const LISTED = 30;
 
@@ -49,6 +49,7 @@ function itemPanel(view, item, heldLog) {
       html("button", { class: "quiet", "data-select": "", "aria-label": "Close the details" }, icon("close")),
       html("span", { class: `pill is-${item.health}` }, icon(item.health), [...new Set([item.health, item.summary])].join(" · ")),
       item.reason && html("p", {}, item.reason),
+      item.is_old && html("p", { class: "note" }, "This is from an earlier check. None can run now, as during a command."),
     ),
     section("Drift", lines(item.drift)),
     faults(view),
@@ -62,8 +63,8 @@ function itemPanel(view, item, heldLog) {
   ];
 }
 
-// A service's network faults come after its log.
-function faults({ offers, choices, busy, failure, copied }, group = 0) {
+// A service's network faults come after its log. Every Restore comes before it.
+function faults({ offers, choices, running, disconnected, failure, copied }, group = 0) {
   const shown = offers?.[group];
   const failed = failure?.group === group;
   const choice = ({ name, label, values }) =>
@@ -87,10 +88,10 @@ function faults({ offers, choices, busy, failure, copied }, group = 0) {
           class: action.startsWith("restore") ? "restore" : "inject",
           "data-action": action,
           "data-key": `action ${action}`,
-          "aria-disabled": Boolean(busy) && "true",
+          "aria-disabled": (running.has(command) || Boolean(disconnected)) && "true",
           "aria-description": command,
         },
-        busy === action ? "Working…" : label,
+        running.has(command) ? "Working…" : label,
       ),
       html("code", {}, command),
       copied?.command === command && html("small", {}, copied.text),
@@ -162,8 +163,8 @@ function itemList(items) {
       "button",
       { class: `tile named is-${item.health}`, "data-select": item.id, "data-key": `listed ${item.id}` },
       icon(item.health),
-      html("span", {}, item.parent ? `${item.parent.replace("cluster/", "")} / ${item.name}` : item.name),
-      html("small", {}, item.summary),
+      html("span", {}, item.parent ? `${item.parent.replace("cluster/", "")} / ${nameWithKind(item)}` : item.name),
+      html("small", {}, summary(item)),
     );
   const rows = items.slice(0, LISTED).map((item) => html("li", { "data-key": item.id }, row(item)));
   return items.length > 0 && html("ul", { class: "items" }, rows, more(items));

@@ -10,6 +10,7 @@ import { drawWires } from "./wires.js";
 
 const HEALTHS = ["healthy", "starting", "failing", "stopped", "unknown", "absent"];
 const ANSWER_WITHIN_MS = 7000;
+const TYPING_PAUSE_MS = 250;
 
 const view = {
   lab: null,
@@ -25,15 +26,19 @@ const view = {
   offers: null,
   choices: {},
   hasNewChoices: false, // `offers` are still those of the earlier choices
-  busy: "", // the action that is running
+  running: new Set(), // the commands that the page has started, and that have not ended
   failure: null,
   copied: null, // the command that was just copied, and whether that worked
 };
 
 const lab = new Poller("lab", 1000, (answer, error) => {
+  const isFirst = answer && !view.lab;
   view.lab = answer ?? view.lab;
+  if (answer && view.disconnected && view.failure?.isUnanswered) view.failure = null;
   view.disconnected = error && connectionNotice(error);
-  if (view.selected && answer && !answer.items.some((item) => item.id === view.selected)) select("");
+  if (isFirst) select(sessionStorage.getItem("selected") ?? "");
+  const isRead = answer?.items.every((item) => item.summary !== "reading");
+  if (view.selected && isRead && !answer.items.some((item) => item.id === view.selected)) select("");
   draw();
   if (answer) offers.refresh();
 }, ANSWER_WITHIN_MS);
@@ -97,19 +102,20 @@ function drawHeader({ name, items, faults }) {
   );
 }
 
-function followLog(change) {
-  log.follow(Object.assign(view.logQuery, change));
+function followLog(change, delayMs = 0) {
+  log.follow(Object.assign(view.logQuery, change), delayMs);
 }
 
 function select(id, isMerged = false) {
   const kind = view.lab?.items.find((item) => item.id === id)?.kind;
   Object.assign(view, { selected: id, details: null, log: null, offers: null, choices: {}, failure: null });
+  sessionStorage.setItem("selected", id);
   details.follow(id ? { id } : null);
   view.logQuery = isMerged ? { merged: 1 } : { id };
   if (byId("search")) byId("search").value = "";
   view.isMerged = isMerged;
   document.body.classList.toggle("merged", isMerged);
-  log.follow(isMerged || kind === "service" || kind === "workload" ? view.logQuery : null);
+  log.follow(isMerged || (id && (!kind || kind === "service" || kind === "workload")) ? view.logQuery : null);
   offers.follow({ id });
   byId("inspector").scrollTo({ top: 0 });
   draw();
@@ -117,20 +123,26 @@ function select(id, isMerged = false) {
 
 // The server runs the command only if it is still the one that the button shows.
 async function act(action) {
-  if (view.busy) return;
   const isWanted = (offer) => offer.action === action;
   const group = view.offers.findIndex((one) => one.offers.some(isWanted));
+  const shown = view.offers[group].offers.find(isWanted).command;
+  // A server that does not answer would run the command whenever it wakes.
+  if (view.disconnected || view.running.has(shown)) return;
   const [id, choices] = [view.selected, { ...view.choices }];
-  show({ busy: action, failure: null });
+  view.running.add(shown);
+  show({ failure: null });
   try {
     const current = view.hasNewChoices ? JSON.parse(await request("offers", { id, ...choices })) : view.offers;
     const { command = "" } = current.flatMap((one) => one.offers).find(isWanted) ?? {};
     await request("fault", {}, { id, choices, command });
     announce(`Done: ${command}`);
   } catch (error) {
-    view.failure = { group, text: error.message };
+    const text = error.status ? error.message : "The server did not answer, so the command may or may not have run.";
+    const isShown = id === view.selected;
+    view.failure = { group: isShown ? group : 0, text: isShown ? text : `${shown}\n${text}`, isUnanswered: !error.status };
   }
-  show({ busy: "" });
+  view.running.delete(shown);
+  show({});
   for (const poller of [lab, details, offers]) poller.refresh();
 }
 
@@ -169,7 +181,7 @@ document.addEventListener("click", ({ target }) => {
 
 document.addEventListener("input", ({ target }) => {
   if (target.id === "source") followLog({ source: target.value });
-  if (target.id === "search") followLog({ search: target.value });
+  if (target.id === "search") followLog({ search: target.value }, TYPING_PAUSE_MS);
   if (target.dataset.choice) {
     view.choices[target.dataset.choice] = target.value;
     view.hasNewChoices = true;

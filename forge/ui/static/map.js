@@ -2,7 +2,7 @@
 // so none crosses a card, however many there are.
 
 import { byId, html, icon, render } from "./dom.js";
-import { count } from "./text.js";
+import { count, nameWithKind, summary } from "./text.js";
 import { drawWires } from "./wires.js";
 
 const NAMED_IN_CLUSTER = 12; // with more workloads than these, healthy ones shrink to their icons
@@ -53,7 +53,7 @@ function card(view, item, workloads, dense = false) {
         "span",
         { class: "state" },
         icon(item.health),
-        html("span", {}, item.summary),
+        html("span", {}, summary(item)),
         workloads.length > 0 && html("small", { title: "Healthy workloads and addresses" }, `${healthy}/${workloads.length}`),
       ),
       item.kind === "service" && item.caption && html("code", {}, item.caption),
@@ -81,21 +81,16 @@ function tile(view, item, named, isTabStop = false) {
       ...selectable(view, item),
     },
     icon(item.drift.length && !named ? "drift" : item.health),
-    named && [html("span", {}, tileName(item)), item.drift.length > 0 && icon("drift"), html("small", {}, item.summary)],
+    named && [html("span", {}, nameWithKind(item)), item.drift.length > 0 && icon("drift"), html("small", {}, summary(item))],
   );
 }
 
-// A workload, its Service and its forward often share a name.
-function tileName(item) {
-  if (item.kind === "loadBalancer") return `service/${item.name}`;
-  return item.kind === "forward" ? item.id : item.name;
-}
-
 function selectable(view, item) {
-  const state = `${item.health}, ${item.summary}${item.drift.length ? ", drifted" : ""}`;
+  const state = `${item.health}, ${summary(item)}${item.drift.length ? ", drifted" : ""}`;
   return {
     "data-key": item.id,
     "data-select": item.id,
+    "data-old": item.is_old && "",
     "aria-pressed": String(item.id === view.selected),
     "aria-label": `${item.kind} ${item.name}: ${state}`,
     title: `${item.name}: ${state}`,

@@ -1,4 +1,4 @@
-// Times and counts as text. Times are in Unix seconds.
+// Times, counts and items as text. Times are in Unix seconds.
 
 const CLOCK = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
 const DAY = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" });
@@ -14,3 +14,13 @@ export function duration(seconds) {
 }
 
 export const count = (number, noun) => `${number} ${noun}${number === 1 ? "" : "s"}`;
+
+export const summary = (item) => (item.is_old ? `${item.summary} (old)` : item.summary);
+
+const USUAL_KINDS = new Set(["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job"]);
+
+// A workload often shares its name with a Service, a forward or a custom resource.
+export function nameWithKind(item) {
+  if (item.kind === "forward") return item.id;
+  return item.parent && !USUAL_KINDS.has(item.caption) ? `${item.caption.toLowerCase()}/${item.name}` : item.name;
+}

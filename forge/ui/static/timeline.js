@@ -6,6 +6,7 @@ import { clock, duration, now } from "./text.js";
 const WINDOWS_S = [60, 180, 300, 900, 1800, 3600, 21600, 86400];
 const IN_WINDOW = 6; // the axis reaches back to this many entries
 const ACTIVE_SHOWN = 6;
+const OVERDUE_S = 10; // as in `status`
 
 export function drawRun({ run }) {
   const action = ({ key, verb, since }) =>
@@ -31,7 +32,8 @@ export function drawRun({ run }) {
 function length({ at, until, ends_at: endsAt }, time) {
   if (until) return until === at ? "" : duration(until - at);
   if (!endsAt) return "ongoing";
-  return endsAt > time ? `${duration(endsAt - time)} left` : "ending";
+  if (endsAt > time) return `${duration(endsAt - time)} left`;
+  return time > endsAt + OVERDUE_S ? "overdue" : "ending";
 }
 
 export function drawTimeline({ timeline, items }) {
@@ -40,6 +42,9 @@ export function drawTimeline({ timeline, items }) {
   const span = WINDOWS_S.find((seconds) => seconds >= reach) ?? WINDOWS_S.at(-1);
   const percent = (at) => `${Math.min(100, Math.max(0, ((end - at) / span) * 100)).toFixed(1)}%`;
   const subjects = new Map([...items.flatMap((item) => item.faults.map((name) => [name, item.id])), ...items.map(({ id }) => [id, id])]);
+  // A network fault is named MODE:TARGET[:PEERS], and stays on the timeline after its item has forgotten it.
+  const subject = (name, target = name.split(":")[1]) =>
+    [name, target, `service/${target}`, `cluster/${target}`].map((key) => subjects.get(key)).find(Boolean);
   const row = (entry, index) =>
     html(
       "button",
@@ -47,7 +52,7 @@ export function drawTimeline({ timeline, items }) {
         class: `entry is-${entry.health}`,
         tabindex: index ? -1 : 0,
         "data-key": `${entry.at} ${entry.item}`,
-        "data-select": subjects.get(entry.item) ?? "",
+        "data-select": subject(entry.item),
         title: `${entry.text} ${entry.detail}`.trim(),
       },
       html("time", {}, clock(entry.at)),

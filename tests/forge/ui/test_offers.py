@@ -41,7 +41,7 @@ LAB = Snapshot(
         (
             "service/slow",
             {},
-            "stop @; kill @; pause @; partition @; delay @ --by 200ms; loss @ --percent 10; restore loss-in:slow; refuse @",
+            "restore loss-in:slow; stop @; kill @; pause @; partition @; delay @ --by 200ms; loss @ --percent 10; refuse @",
         ),
         ("east/a/deployment/w", {"duration": "1m"}, "stop @ --for 1m; kill @ --for 1m; pause @ --for 1m"),
         ("cluster/east", {"by": "; down"}, "stop @; partition @; delay @ --by 200ms; loss @ --percent 10"),
@@ -74,3 +74,10 @@ def test_offers(item, chosen, commands):
 
 def test_a_stopped_lab_has_none():
     assert offers(replace(LAB, phase="stopped"), "service/db", {}) == []
+
+
+@pytest.mark.parametrize(("item", "is_offered"), [("service/web", True), ("cluster/east", False)])
+def test_only_a_service_can_have_this_machine_as_its_peer(item, is_offered):
+    found = [offer.arguments for group in offers(LAB, item, {"peer": "host"}) for offer in group.offers]
+    assert (("partition", item, "--peer", "host") in found) == is_offered
+    assert (("refuse", item, "--peer", "host") in found) == is_offered

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from kubernetes.client import AppsV1Api
+from kubernetes.client import AppsV1Api, CoreV1Api
 
 from forge.api import Lab, open_lab
 from tests.forge.kit.forked_forge import ForkedForge
@@ -25,6 +25,7 @@ metadata: {name: shop}
 spec:
   runtime: {provider: embedded}
   network:
+    loadBalancer: {type: metallb}
     links: [{between: [east, web], delay: 40ms}]
   images: [{name: "sh:1", process: []}]
   secrets: [{name: key, encoding: hex}]
@@ -220,7 +221,7 @@ def test_a_link_takes_faults_and_shows_those_of_a_command(scene):
     tab.misses("#map .is-faulted")
 
 
-def test_a_timed_network_fault_marks_its_target_and_has_its_restore_beside_it(scene):
+def test_a_timed_network_fault_marks_its_target_and_has_its_restore_above_the_log(scene):
     tab = scene.tab
     tab.click(item("service/web"))
     tab.choose('[data-key="Network faults"] [data-choice="duration"]', "5m")
@@ -229,9 +230,38 @@ def test_a_timed_network_fault_marks_its_target_and_has_its_restore_beside_it(sc
     tab.sees("#totals", "1 fault")
     tab.sees("#timeline .is-faulted", "min left")
     tab.misses("[aria-disabled]")
-    tab.click('[data-key="offer partition"] + .offer .restore')
+    tab.click('[data-key="Faults"] .restore')
     tab.misses("#totals .is-faulted")
     tab.misses("[aria-disabled]")
+    tab.sees("#inspector .events", "fault partition:web restored")
+    tab.click(item(CART))
+    tab.click("#timeline .is-faulted")
+    tab.sees("#inspector h2", "web")
+    tab.open(scene.url)
+    tab.sees("#inspector h2", "web")
+
+
+@pytest.mark.parametrize("width", [390, 1280])
+def test_no_name_is_cut(scene, width):
+    name = "a-gateway-in-front-of-the-providers"
+    ports = [{"port": 8443}]
+    body = {
+        "metadata": {"name": name},
+        "spec": {"type": "LoadBalancer", "ports": ports, "selector": {"app": "cart"}},
+    }
+    services = CoreV1Api(scene.lab.kube("east"))
+    services.create_namespaced_service("default", body)
+    scene.tab.resize(width, 800)
+    try:
+        scene.tab.sees(item(f"east/default/service/{name}"))
+        spans = "[...document.querySelectorAll('#map .tile > span')]"
+        assert scene.tab.value(
+            f"{spans}.every(one => one.clientWidth > 20 && one.scrollWidth <= one.clientWidth)"
+        )
+    finally:
+        scene.tab.resize(1440, 900)
+        services.delete_namespaced_service(name, "default")
+    scene.tab.misses(item(f"east/default/service/{name}"))
 
 
 def test_a_failing_service_still_names_its_network_fault(scene):
@@ -250,9 +280,12 @@ def test_a_server_that_stops_answering_greys_the_page(scene):
     os.kill(scene.server_pid, signal.SIGSTOP)
     try:
         scene.tab.sees("body.stale #notices", "does not answer")
+        scene.tab.click(button("pause"))
     finally:
         os.kill(scene.server_pid, signal.SIGCONT)
     scene.tab.misses("body.stale")
+    scene.tab.misses("[aria-disabled]")
+    assert scene.lab.fault.active() == ()
 
 
 def test_drift_marks_only_the_edited_workload(scene):

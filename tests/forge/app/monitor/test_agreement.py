@@ -1,5 +1,6 @@
 """The page's model and `status` agree on each kind of resource, under each kind of fault."""
 
+import json
 import os
 import signal
 from contextlib import closing
@@ -7,6 +8,7 @@ from contextlib import closing
 import pytest
 
 from forge.api import open_lab
+from forge.app.lab import LabOptions, find
 from tests.forge.kit.sweeps import embedded_lab
 from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
@@ -100,6 +102,34 @@ def test_both_show_one_fault_on_its_target(scene, arguments, target, failing):
     finally:
         forge("fault", "restore", "--all")
     eventually(monitor.snapshot, is_all_well, 60)
+
+
+def test_a_failing_forward_keeps_its_verdict_while_a_command_runs(scene):
+    forge, lab, monitor = scene
+    with lab.fault.kill(WEB):
+        eventually(monitor.snapshot, lambda one: with_health(one, "failing") == {"forward/web"}, 60)
+        with find(LabOptions(forge.folder)).locked("lab", "praxis-forge up", print, lambda: False):
+            ids = ("forward/web", "service/db")
+            busy = eventually(monitor.snapshot, lambda one: all(one.item(name).is_old for name in ids), 60)
+            assert [busy.item(name).health for name in ids] == ["failing", "healthy"]
+            assert lab.monitor().snapshot(60).item("forward/web").health == "unknown"
+    eventually(monitor.snapshot, lambda one: is_all_well(one) and not one.item("service/db").is_old, 60)
+
+
+def test_both_show_a_forward_that_has_left_the_file(scene):
+    forge, _, monitor = scene
+    file = forge.folder / "forge.yaml"
+    text = file.read_text()
+    config = json.loads(text)
+    del config["spec"]["forwards"]
+    file.write_text(json.dumps(config))
+    try:
+        eventually(
+            monitor.snapshot, lambda one: one.item("forward/web") and one.item("forward/web").drift, 60
+        )
+    finally:
+        file.write_text(text)
+    eventually(monitor.snapshot, lambda one: is_all_well(one) and not one.drift, 60)
 
 
 def test_both_show_a_dead_forward(scene):

@@ -10,6 +10,7 @@ from forge.app.monitor.services import ServiceReader
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import FakeLab, file
 from tests.forge.kit.praxis_forge import Forge
+from tests.forge.kit.sweeps import embedded_lab
 from tests.kit.eventually import eventually
 
 LAB = """\
@@ -52,5 +53,39 @@ def test_a_service_that_has_just_crashed_is_unhealthy_from_the_first_reading(tmp
     lab.up()
     lab.machine.containers["lab-a"].restarts = 1
     monkeypatch.setenv("FORGE_MIN_UPTIME", "900")
-    (service,) = ServiceReader(FakeHost(lab.machine), Masker()).services(lab.lab.state(), {}).values()
+    reader = ServiceReader(FakeHost(lab.machine), Masker(), lab.lab.state_dir)
+    (service,) = reader.services(lab.lab.state(), {}).values()
     assert "restarted after an exit" in service.probe.detail
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "use",
+    [
+        {"command": ["sh", "-c", "echo $KEY; exec sleep 600"], "secrets": {"KEY": "key"}},
+        {
+            "command": ["sh", "-c", 'cat "$0"; echo; exec sleep 600', "/key/value"],
+            "volumes": [".forge/secrets/key:/key:ro"],
+        },
+    ],
+    ids=["a variable", "a mount"],
+)
+def test_a_secret_whose_file_is_deleted_for_a_rotation_is_never_shown(tmp_path, monkeypatch, use):
+    spec = {
+        "secrets": [{"name": "key", "encoding": "hex"}],
+        "services": [{"name": "app", "job": False, **use}],
+    }
+    with embedded_lab(tmp_path, spec, {}) as forge:
+        forge("up")
+        for name, value in forge.env.items():
+            monkeypatch.setenv(name, value)
+        with open_lab(tmp_path) as lab:
+            secret = lab.secret("key").decode().strip()
+            earlier = lab.monitor()
+            eventually(earlier.snapshot, lambda one: one.item("service/app").health == "healthy")
+            eventually(lambda: lab.logs("app"))
+            (tmp_path / ".forge/secrets/key/value").unlink()
+            assert earlier.log("service/app").text == "***"
+            later = lab.monitor()
+            assert "cannot be masked" in later.log("service/app").problem
+            assert secret not in later.merged_log().text
