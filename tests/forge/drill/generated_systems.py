@@ -43,6 +43,19 @@ class System:
     stops: bool
 
     @property
+    def doubtful_pairs(self):
+        """The pairs that may get no verdict although they work.
+
+        A silent worker counts as a caller of a store that it depends on and never uses. And a slow poller's
+        only call may fall within a run of its health check.
+        """
+        pairs = set()
+        for one in self.callers:
+            if one.style == "slow-poller":
+                pairs |= {(one.name, store) for store in one.depends_on if store != one.store or one.check_s}
+        return pairs
+
+    @property
     def flags(self):
         return (*FLAGS, "--stop") if self.stops else FLAGS
 

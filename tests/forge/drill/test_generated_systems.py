@@ -20,12 +20,8 @@ def assert_right_verdict(forge, system):
     struck = generated_systems.struck_callers(system, forge)
     assert generated_systems.wrong_verdicts(report, struck) == [], output
     if not struck:
-        # A silent worker counts as a caller of all that it depends on, also of a store that it never uses.
-        unused = {
-            (one.name, store) for one in system.callers for store in one.depends_on if store != one.store
-        }
         missed = [pair for pair in report["pairs"] if pair["outcome"] not in ("recovered", "not-tested")]
-        assert {(pair["caller"], pair["dependency"]) for pair in missed} <= unused, output
+        assert {(pair["caller"], pair["dependency"]) for pair in missed} <= system.doubtful_pairs, output
         assert report["passed"] or missed, output
 
 
