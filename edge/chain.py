@@ -28,6 +28,7 @@ from typing import Any
 from edge.config.conditions import ReplyPredicate
 from edge.exchange import Exchange, Hooks, refuse
 from edge.filter_traits import Filter, Traits
+from edge.money.prices.pricebook import PricingFilter
 from edge.request_state import Attempt, NextUpstream
 from edge.routing.mcp_message import McpMessage
 from edge.wire.handler import WAIT
@@ -46,6 +47,7 @@ __all__ = [
     "Response",
     "Step",
     "Traits",
+    "pricing_filters",
     "recheck",
     "refuse",
 ]
@@ -87,12 +89,20 @@ class Chain(Hooks):
         self.write_off = self._phase("on_write_off")
         self.end = self._phase("on_end")[::-1]
         self.refused = self._phase("on_refused")
+        self.pricing = [(step, step.filter) for step in self.steps if isinstance(step.filter, PricingFilter)]
 
     def filters[F](self, kind: type[F]) -> list[F]:
         return [step.filter for step in self.steps if isinstance(step.filter, kind)]
 
     def _phase(self, method: str) -> tuple[Callable[..., Any], ...]:
         return tuple(_wrap_hook(step, method) for step in self.steps if hasattr(step.filter, method))
+
+
+def pricing_filters(exchange: Exchange, chain: Hooks | None) -> list[PricingFilter]:
+    """Return the filters of *chain* that price this request."""
+    if not isinstance(chain, Chain):
+        return []
+    return [each for step, each in chain.pricing if step.applies is None or step.applies(exchange)]
 
 
 def recheck(exchange: Exchange, chain: Chain) -> Response | None:

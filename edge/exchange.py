@@ -65,8 +65,10 @@ class Exchange(RequestState):
         "configuration",
         "finds_alternative",
         "first_refusal",
+        "has_timed_out",
         "holds_streams",
         "is_abandoned",
+        "is_relayed",
         "is_written_off",
         "met_silence",
         "on_left",
@@ -94,6 +96,8 @@ class Exchange(RequestState):
         self.finds_alternative: Callable[[Exchange], bool] | None = None
         self.is_written_off = False  # see `write_off`
         self.is_abandoned = False  # the client has left, and the request stays open for its usage report
+        self.has_timed_out = False  # the client has got a 504, and the request stays open likewise
+        self.is_relayed = False  # provider_route: the client is an edge, which has its own timeouts
         self.met_silence = False  # it is abandoned at a server that answered no check, and may not be working
         self.overlays: OverlayStore | None = None  # grid_route: see `is_unlisted`
 
@@ -237,6 +241,21 @@ class Exchange(RequestState):
             self.on_left(self)
         return True
 
+    def outlive_timeout(self) -> bool:
+        usage = self.usage
+        if usage is None or usage.streams or not self.outlives_client:
+            return False
+        return self._is_at_paid_api() or self.upstream_key is not None
+
+    def answer_timeout(self, fault: RemoteFault) -> Response | None:
+        # An edge answers its own client, and needs the late report for the tenant's budget.
+        if self.is_abandoned or self.is_relayed:
+            return None
+        response = self.on_failed(fault)
+        self.has_timed_out = self.is_abandoned = True
+        self.amend = self.take_back = self.next_upstream = None
+        return response
+
     def is_unlisted(self) -> bool:
         """Return whether Grid, which checks a site's servers, has stopped reporting this one as up."""
         overlays = self.overlays
@@ -379,6 +398,8 @@ class Exchange(RequestState):
         If the request was not sent, an earlier refusal for a spending limit or a long prompt is returned
         instead.
         """
+        if self.has_timed_out and self.fault is not None:
+            fault = self.fault  # which the client was told
         self.fault = fault
         self.unsent = fault.unsent
         if fault.unsent and self.spending_stop is not None:
@@ -440,6 +461,9 @@ class Exchange(RequestState):
 
     def on_reply(self, reply: Reply) -> None:
         """Record the response's status, set up usage reading, and run the reply filters, last first."""
+        if self.has_timed_out and self.status is not None:  # only its usage report matters
+            self.observer = self.usage if reply.status < 300 else None
+            return
         # No failover is possible from here on. Dropping the saved copy lets the request body be freed during
         # a long stream.
         self._checkpoint = None

@@ -10,15 +10,15 @@ from collections.abc import Iterator
 from pydantic.alias_generators import to_camel
 
 from edge.chain import Chain
-from edge.config.limit_mistakes import idle_budgets
 from edge.config.spending import Caps
 from edge.filters.grid_route.filter import GridRoute
 from edge.filters.quota.filter import Quota
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.options import read_budgets
-from edge.money.prices.free_routes import is_free_by_quotas
+from edge.money.prices.pricebook import Pricing
 from edge.money.prices.tariffs import ANY_EXTERNAL, Tariff
 from edge.routing.snapshot import Snapshot
+from edge.server.price_checks import IDLE_BUDGET, idle_budgets
 from edge.server.runtime_config import RuntimeConfig
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import Candidate
@@ -37,11 +37,7 @@ _UNPRICED = (
 
 def limit_report(config: RuntimeConfig) -> LimitReport:
     """Report the models without a price, and the caps and budgets that cannot apply, for all listeners."""
-    idle = []
-    has_declared_prices = any(usage.declared for usage in config.filters(Usage))
-    for path, why in () if has_declared_prices else idle_budgets(config.loaded.gateway):
-        option = ".".join(map(str, path[4:]))  # what follows filter_chains[i].filters[j]
-        idle.append(f"usage.{option} {why}")
+    idle = [f"usage.{name} {IDLE_BUDGET}" for usage in config.filters(Usage) for name in idle_budgets(usage)]
     reports = [LimitReport(idle_caps=tuple(idle), caps=tuple(_own_caps(config)))]
     caps: set[tuple[str, str]] = set()
     matched: set[tuple[str, str]] = set()
@@ -57,10 +53,13 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
             has_quota_price = any(quota.prices.of(candidate.name) for quota in quotas)
             if has_tenants and not (has_tariff or has_quota_price):
                 unpriced.append(candidate.name)
-            if not has_tariff and _is_unpriced_api(chain, candidate):
-                unstopped.append(_UNPRICED.format(model=candidate.name, cluster=candidate.cluster))
-            elif not has_tariff and _passes_budgets(chain, quotas, candidate):
-                unstopped.append(_UNSTOPPED.format(model=candidate.name, cluster=candidate.cluster))
+            for usage in chain.filters(Usage):
+                if not has_tariff and read_budgets(usage.options).are_set:
+                    terms = usage.book.terms(candidate, candidate.name, [quota.prices for quota in quotas])
+                    # A quota's prices count towards a budget, which stops only upstreams with a tariff.
+                    if terms.escapes_budgets or terms.pricing is Pricing.PRICED:
+                        why = _UNPRICED if terms.escapes_budgets else _UNSTOPPED
+                        unstopped.append(why.format(model=candidate.name, cluster=candidate.cluster))
         for snapshot in _snapshots(chain):
             # A provider that is down has no candidate in the overlay. Its cap is still configured correctly,
             # and must not be reported as matching no route.
@@ -78,7 +77,7 @@ def _own_caps(config: RuntimeConfig) -> Iterator[EdgeCap]:
     if config.loaded.gateway.topology is None:
         return
     for usage in config.filters(Usage):
-        for (cluster, model), tariff in usage.tariffs.items():
+        for (cluster, model), tariff in usage.book.configured.items():
             caps = tariff.spending if tariff.spending.has_cap else tariff.account_caps
             if caps.has_cap:
                 prices = tariff.prices.rates(0, usage.wall()).text.model_dump(exclude_none=True)
@@ -107,34 +106,9 @@ def _candidates(chain: Chain) -> Iterator[Candidate]:
 
 def _tariffs_of(chain: Chain, candidate: Candidate) -> Iterator[Tariff]:
     for usage in chain.filters(Usage):
-        tariff = usage.tariff_of(candidate, candidate.name)
+        tariff = usage.book.tariff_of(candidate, candidate.name)
         if tariff is not None:
             yield tariff
-
-
-def _passes_budgets(chain: Chain, quotas: list[Quota], candidate: Candidate) -> bool:
-    """Return whether requests to *candidate* count against tenants' budgets without being stopped by them.
-
-    Call this for a candidate that has no prices in the `usage` filter. The `quota` filter's prices add to a
-    tenant's spend, but a budget is enforced only for upstreams that `usage` prices.
-    """
-    if not any(read_budgets(usage.options).are_set for usage in chain.filters(Usage)):
-        return False
-    return is_free_by_quotas([quota.prices for quota in quotas], candidate) is False
-
-
-def _is_unpriced_api(chain: Chain, candidate: Candidate) -> bool:
-    """Return whether *candidate* is an external API that tenants with a budget cannot use.
-
-    Call this for a candidate without prices. The result is False if no budgets are set, or if its cluster is
-    listed in `free_clusters`.
-    """
-    if not candidate.external:
-        return False
-    for usage in chain.filters(Usage):
-        if read_budgets(usage.options).are_set:
-            return set(usage.options.free_clusters).isdisjoint(candidate.cluster_names)
-    return False
 
 
 def _caps_to_check(chain: Chain) -> Iterator[tuple[str, str]]:
@@ -147,7 +121,7 @@ def _caps_to_check(chain: Chain) -> Iterator[tuple[str, str]]:
     if not any(each.routes for each in snapshots) or any(step.name == "router" for step in chain.steps):
         return
     for usage in chain.filters(Usage):
-        for (cluster, model), tariff in usage.tariffs.items():
+        for (cluster, model), tariff in usage.book.configured.items():
             is_down = any(model in each.overlay.unavailable_models for each in snapshots)
             if tariff.has_cap and not is_down:
                 yield cluster, model

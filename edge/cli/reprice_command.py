@@ -10,19 +10,20 @@ from pydantic import ValidationError
 from edge.cli.output import print_text
 from edge.cli.reports import configured_usage_file
 from edge.cli.spend_store import StoreUnusable, configured_store, exchange
+from edge.clusters.build import build_clusters
 from edge.clusters.topology import read_topologies
 from edge.config.load import load, load_partial
 from edge.config.problems import ConfigRejected
 from edge.config.store import StoreOptions
 from edge.filters.secret_reader import FilterConfigError
-from edge.filters.usage.declared import declared_tariffs
-from edge.filters.usage.options import Options, read_tariffs
+from edge.filters.usage.options import Options
+from edge.filters.usage.tariffs import read_price_book
 from edge.money.bill import involves_other_gateways, is_shared, last_prefix
 from edge.money.copies import withdraw_copy
 from edge.money.corrections.correction import Correction, Rule, at_prices, correct, is_running, to_total
 from edge.money.corrections.shared_correction import SharedDay
 from edge.money.prices.price_list import PriceList
-from edge.money.prices.tariffs import Payee
+from edge.money.prices.tariffs import Payee, upstream_name
 from edge.money.shares import Sharing
 from edge.money.storage.usage_file import ROUNDING_USD, UsageFileError, writing
 from edge.money.transaction import receive
@@ -170,15 +171,17 @@ def _configured_prices(config: Path) -> dict[Payee, PriceList]:
     loaded = load(config, os.environ)
     prices: dict[Payee, PriceList] = {}
     generated = read_topologies(loaded, {}).upstreams().values()
+    clusters = {name: live.cluster for name, live in build_clusters(loaded, {}, 0, generated).live.items()}
     for chain in loaded.gateway.filter_chains:
         for entry in chain.filters:
             if entry.filter != "usage":
                 continue
             try:
                 options = Options.model_validate(entry.options, context=loaded.load_context)
-                tariffs = read_tariffs(options)
-                tariffs |= declared_tariffs(options, tariffs, generated)
+                book = read_price_book(options, clusters, generated)
             except ValidationError, FilterConfigError:
                 raise UsageFileError(f"{config} has invalid prices: check it with -t") from None
-            prices |= {tariff.payee: tariff.prices for tariff in tariffs.values()}
+            prices |= {tariff.payee: tariff.prices for tariff in (book.configured | book.declared).values()}
+            for (cluster, model), tariff in book.at_vendors.items():
+                prices[Payee(model, upstream_name(cluster, model))] = tariff.prices
     return prices

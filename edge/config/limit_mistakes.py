@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from edge.config.document import YamlDocument
-from edge.config.model import Gateway
 from edge.config.problems import ConfigProblem, Path
 from edge.config.short_form import BUDGETS, QUOTA_WINDOWS_S
 from edge.config.spending import Price
@@ -40,36 +39,6 @@ def find_mistakes(document: YamlDocument) -> tuple[Problems, Problems]:
             why = f"looks like a price per token; it is in USD per million tokens, so write `{line}`"
             low_prices.append(document.problem(path, why))
     return ((*errors, *low_prices), ()) if has_limit else (tuple(errors), tuple(low_prices))
-
-
-def unused_accounts(gateway: Gateway) -> Iterator[tuple[Path, str]]:
-    """Yield an error for each account with a cap that no upstream's `spending` names."""
-    for path, options in _usage_filters(gateway):
-        used = [value for at, value in _scalars(options, ()) if at[-1] == "account"]
-        accounts = options.get("accounts")
-        for name, caps in accounts.items() if isinstance(accounts, dict) else ():
-            has_cap = isinstance(caps, dict) and any(usd is not None for usd in caps.values())
-            if has_cap and name not in used:
-                why = (
-                    f"limits nothing: add `account: {name}` to the spending of each upstream that it pays for"
-                )
-                yield (*path, "accounts", name), why
-
-
-def idle_budgets(gateway: Gateway) -> Iterator[tuple[Path, str]]:
-    """Yield a warning for each budget of a `usage` filter that has no prices of its own."""
-    for path, options in _usage_filters(gateway):
-        if not options.get("upstreams") and not options.get("paid"):
-            for name in BUDGETS:
-                if options.get(name) is not None:
-                    yield (*path, name), "limits nothing, because no upstream has spending"
-
-
-def _usage_filters(gateway: Gateway) -> Iterator[tuple[Path, dict[str, object]]]:
-    for index, chain in enumerate(gateway.filter_chains):
-        for at, entry in enumerate(chain.filters):
-            if entry.filter == "usage":
-                yield ("filter_chains", index, "filters", at), dict(entry.options)
 
 
 def _scalars(value: object, path: Path) -> Iterator[tuple[Path, object]]:

@@ -15,9 +15,8 @@ from edge.config import document, validate
 from edge.config.clusters import Cluster
 from edge.config.document import YamlDocument
 from edge.config.expand import LoadContext
-from edge.config.limit_mistakes import find_mistakes, idle_budgets, unused_accounts
+from edge.config.limit_mistakes import find_mistakes
 from edge.config.model import Gateway, Listener
-from edge.config.price_warnings import price_warnings
 from edge.config.problems import ConfigProblem, ConfigRejected, Path, did_you_mean
 from edge.config.short_billing import unknown_prices
 from edge.config.short_expansion import expand_short_form
@@ -144,9 +143,6 @@ def parse_partial(file: str, text: str, load_context: LoadContext) -> LoadedConf
     problems += [loaded.document.problem(path, why) for rule in RULES for path, why in rule(loaded.gateway)]
     problems += [loaded.document.problem(path, why) for path, why in _chains_exist(loaded)]
     problems += [loaded.document.problem(path, why) for path, why in _admin_is_private(loaded)]
-    if loaded.gateway.topology is None:  # which may bring prices
-        warnings += tuple(loaded.document.problem(path, why) for path, why in idle_budgets(loaded.gateway))
-    warnings += tuple(loaded.document.problem(path, why) for path, why in price_warnings(loaded.gateway))
     return replace(loaded, problems=tuple(dict.fromkeys(problems)), warnings=warnings)
 
 
@@ -273,5 +269,4 @@ RULES: tuple[Rule, ...] = (
     _filter_names_are_unique,
     _addresses_are_unique,
     _tls_names_the_server,
-    unused_accounts,
 )

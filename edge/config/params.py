@@ -6,7 +6,7 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, Field
 
 OUTPUT_LIMITS = ("max_tokens", "max_completion_tokens", "max_output_tokens")
-TIER_PARAMS = ("service_tier", "speed")
+TIER_PARAMS = ("service_tier", "speed", "inference_geo")
 SEARCH_PARAMS = ("web_search_options", "search_parameters", "plugins", "mcp_servers")
 COST_PARAMS = (
     *TIER_PARAMS,

@@ -14,7 +14,8 @@ from edge.config.problems import Path
 from edge.config.short_form import Fallback, Server, ShortForm
 from edge.config.short_upstreams import Plain, Sourced, Upstream
 from edge.config.spending import Billing, Spending
-from edge.config.vendors import find_listing, is_azure, unknown_deployment, vendor_id
+from edge.config.vendors import find_listing
+from grid.contract.vendor_urls import vendor_id
 
 
 def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]:
@@ -26,53 +27,41 @@ def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]
         billing = _billing(server, has_budgets=has_budgets)
         if billing is None:
             continue
-        spending = server.spending or Spending()
+        sent_as = upstream.models[model]
         entry: Plain = {
             "cluster": upstream.name,
             "model": model,
-            "spending": spending.model_dump(exclude_defaults=True),
-            "billed_as": f"{url.authority}{url.path} {upstream.models[model]} {key_name}".rstrip(),
+            "spending": (server.spending or Spending()).model_dump(exclude_defaults=True),
+            "billed_as": f"{url.authority}{url.path} {sent_as} {key_name}".rstrip(),
             "output_limit": output_limit(server.set_params, server.drop_params),
             "billing": billing,
             "fixed_params": _fixed_params(server),
+            "url": f"{_api_url(server)}?{url.query}".removesuffix("?"),
+            # An Azure deployment serves its own model, whatever a request asks for.
+            "sent_as": [PurePath(url.path).name, sent_as] if url.query else [sent_as],
         }
         for name, value in server.default_params.items():
             if name in COST_PARAMS or name in OUTPUT_LIMITS:
                 entry.setdefault("default_params", {})[name] = value
         if not _is_asked_for_usage(upstream, model, billing):
             entry["request_usage"] = False
-        entry["url"] = _api_url(server)
-        if spending.needs_listing:
-            entry["listed_as"] = _listed_names(server, upstream.models[model])
         yield Sourced(upstream.sources[model], entry)
 
 
 def unknown_prices(short: ShortForm) -> Iterator[tuple[Path, str]]:
-    """Yield an error for each server under a limit whose prices the gateway would have to guess."""
+    """Yield an error for each server that may bill, if there are budgets and nothing says whether it does."""
+    if not short.has_budgets:
+        return
     for index, model in enumerate(short.models):
         for path, server in model.upstreams():
-            why = _why_unknown(short, server, model.name_at(server))
-            if why:
+            may_bill = server.has_key or isinstance(server, Fallback)
+            if may_bill and server.spending is None and not vendor_id(_api_url(server)):
+                why = (
+                    f"budgets cannot limit {parse_base_url(server.url).authority}, because nothing says "
+                    "whether it bills. If it is free, add `spending: {input_price: 0, output_price: 0}`, and "
+                    "otherwise the same with its prices in USD per million tokens"
+                )
                 yield ("models", index, *path), why
-
-
-def _why_unknown(short: ShortForm, server: Server, model: str) -> str:
-    spending, url = server.spending or Spending(), parse_base_url(server.url)
-    account = short.accounts.get(spending.account or "")
-    if not (short.has_budgets or spending.has_cap or (account is not None and account.has_cap)):
-        return ""
-    if not spending.needs_listing:
-        return ""
-    vendor = vendor_id(_api_url(server))
-    if (is_azure(_api_url(server)) or url.query) and spending.listed_as is None:
-        return unknown_deployment(_listed_names(server, model)[0])
-    if server.spending is None and not vendor and (server.has_key or isinstance(server, Fallback)):
-        return (
-            f"budgets cannot limit {url.authority}, because nothing says whether it bills. If it is free, "
-            "add `spending: {input_price: 0, output_price: 0}`, and otherwise the same with its prices in "
-            "USD per million tokens"
-        )
-    return ""
 
 
 def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing) -> bool:
@@ -86,13 +75,12 @@ def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing) -> boo
         return server.request_usage
     if upstream.is_asked_for_usage:
         return True
-    if billing == "unknown":
-        return False
     # A model bills for reasoning tokens that its stream does not show. An estimate from the visible text
     # would miss them, and spend could exceed a limit.
-    if billing == "priced":
-        return True
-    return find_listing(_api_url(server), _listed_names(server, upstream.models[model])) is not None
+    if billing != "if_listed":
+        return billing == "priced"
+    url = parse_base_url(server.url)
+    return bool(url.query or find_listing(vendor_id(_api_url(server)), [upstream.models[model]]))
 
 
 def _billing(server: Server, *, has_budgets: bool) -> Billing | None:
@@ -112,18 +100,6 @@ def _billing(server: Server, *, has_budgets: bool) -> Billing | None:
 def _api_url(server: Server) -> str:
     url = parse_base_url(server.url)
     return f"https://{url.authority}{url.path}" if url.is_tls else f"http://{url.address}{url.path}"
-
-
-def _listed_names(server: Server, model: str) -> list[str]:
-    """Return the model names to look up in the price list.
-
-    Without `listed_as`, an Azure deployment's name comes first, because it serves its own model whatever a
-    request asks for.
-    """
-    if server.spending is not None and server.spending.listed_as is not None:
-        return [server.spending.listed_as]
-    url = parse_base_url(server.url)
-    return [PurePath(url.path).name, model] if url.query else [model]
 
 
 def _fixed_params(server: Server) -> Plain:

@@ -175,8 +175,9 @@ class ShortForm(StrictModel):
     keys_file: the clients' hashed keys, which `praxis-edge key create` writes. Required unless `listen` is
         loopback or `jwt` is set.
     jwt: accept the tokens of an identity provider, beside any keys.
-    on_store_failure: while the `store` is down, `local` lets each gateway count tokens on its own and spend
-        its share of the USD that were left. `reject` responds with 503 where a limit applies.
+    on_store_failure: if unset, paid requests under a limit in USD get 503 while the `store` is down, and each
+        gateway counts tokens on its own. `reject` also refuses under token limits. `local` lets each gateway
+        spend its share of the USD that were left, on top of what those with the store spend.
     allow_anonymous: serve any address without `keys_file` or `jwt`.
     tokens_per_minute, tokens_per_day: the input and output tokens that each tenant may use: a number, or
         numbers by tenant with a `default`. Null in that mapping is unlimited.
@@ -227,7 +228,7 @@ class ShortForm(StrictModel):
     tls: ListenerTls | None = None
     admin: Admin | None = None
     store: StoreOptions | None = None
-    on_store_failure: Literal["local", "reject"] = "local"
+    on_store_failure: Literal["local", "reject"] | None = None
     runtime: Runtime | None = None
 
     @property

@@ -7,6 +7,7 @@ from pydantic import BeforeValidator, Field
 
 from edge.config.strict import StrictModel
 from edge.config.values import AnyTenant, ModelName, Name
+from grid.contract.names import limited_name
 
 Usd = Annotated[float, Field(ge=0, le=1e9, allow_inf_nan=False)]
 UsdPerMillion = Annotated[float, Field(ge=0, le=1e6, allow_inf_nan=False)]
@@ -60,14 +61,14 @@ class Caps(StrictModel):
 class Spending(Caps):
     """Prices and caps. A cost that the API reports replaces the prices. Days and months begin at 00:00 UTC.
 
-    Unless both `input_price` and `output_price` are set, the unset prices come from `genai-prices`.
+    At a known vendor, `genai-prices` has the unset rates. Input and output prices of 0 mean free.
     For an embedding model that it does not list, set `output_price: 0`.
 
     input_price: USD per million prompt tokens.
     output_price: USD per million generated tokens.
-    cache_read_price: USD per million prompt tokens read from a cache; `input_price` if unset.
-    cache_write_price: USD per million prompt tokens written to a cache; `input_price` if unset.
-    long_cache_write_price: the same for a cache that lasts an hour or more; `cache_write_price` if unset.
+    cache_read_price: USD per million prompt tokens read from a cache; else as listed, or `input_price`.
+    cache_write_price: USD per million prompt tokens cached; else as listed, or `input_price`.
+    long_cache_write_price: the same for a cache of an hour or more; else as listed, or `cache_write_price`.
     usd_per_day: the most that may be spent in a day; unlimited if unset.
     usd_per_month: the most that may be spent in a calendar month; unlimited if unset.
     account: the entry of `accounts` whose caps also count this spend.
@@ -88,7 +89,7 @@ class Spending(Caps):
 
     @property
     def needs_listing(self) -> bool:
-        """Whether the prices must be completed from `genai-prices`."""
+        """Whether the input or the output price must come from `genai-prices`."""
         return self.input_price is None or self.output_price is None
 
     @property
@@ -107,7 +108,10 @@ def _expand_budget(given: object) -> object:
         raise ValueError("must be a number of USD such as 20, or numbers by tenant")
     if "default" not in given:
         raise ValueError("needs a default for the other tenants; null is unlimited")
-    return given
+    folded = {limited_name(str(name)) if "@" in str(name) else name: usd for name, usd in given.items()}
+    if len(folded) < len(given):
+        raise ValueError("has one address twice: letter case is ignored, so keep one entry")
+    return folded
 
 
 Budgets = Annotated[dict[AnyTenant, Usd | None] | None, BeforeValidator(_expand_budget)]

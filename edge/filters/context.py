@@ -96,6 +96,7 @@ class FilterContext:
     store: the client of the store that gateways share, and this configuration's plan for using it; None if
         the configuration has no `store`.
     environ: the environment variables, for secrets that are not in files.
+    path: where the configuration has the filter.
     """
 
     filter_id: str
@@ -110,6 +111,7 @@ class FilterContext:
     topology: GeneratedRouting | None = None
     store: tuple[Store, StorePlan] | None = None
     environ: Mapping[str, str] = field(default_factory=dict, repr=False)
+    path: tuple[str | int, ...] = ()
 
     def spend_counter(self) -> SpendCounter:
         """Return the spend counter for Grid's budgets, which all filters of this process share."""

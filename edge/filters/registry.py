@@ -99,7 +99,7 @@ def build_chains(loaded: LoadedConfig, context: FilterContext) -> dict[str, Chai
         seen: Counter[str] = Counter()
         for at, entry in enumerate(chain.filters):
             path: Path = ("filter_chains", index, "filters", at)
-            own = replace(context, filter_id=f"{chain.name}/{_identity(entry, seen)}")
+            own = replace(context, filter_id=f"{chain.name}/{_identity(entry, seen)}", path=path)
             step = _step(entry, path, loaded, own, problems)
             located[chain.name].append(LocatedStep(step, path))
     problems += _order_problems(loaded, located)

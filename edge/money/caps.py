@@ -28,8 +28,11 @@ class Admission(Enum):
     WAIT = auto()  # only reservations fill a cap
     WAIT_FOR_BUDGET = auto()  # only the tenant's own reservations fill its budget
     CAPPED = auto()
-    UNSAVED = auto()  # the usage file cannot be written, or a required store is down
-    SHARE_SPENT = auto()  # the store is down, and this gateway has spent its share of what was left
+    UNSAVED = auto()  # the usage file cannot be written
+    STORE_DOWN = auto()  # the store is down, and this gateway has no share of the rest, or has spent it
+
+
+TRY_AGAIN = frozenset((Admission.WAIT, Admission.WAIT_FOR_BUDGET, Admission.STORE_DOWN))
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -127,7 +130,7 @@ class Outage:
     """What a usage file may spend while it cannot learn what the other gateways spend.
 
     Attributes:
-        files: How many usage files share what was left; 0 if this one has never reached the store.
+        files: How many usage files share what was left; 0 if this one may spend nothing.
         spent: What this file has spent since the outage began.
         reserved: The USD that other gateways had reserved for requests in flight when the outage began.
     """
@@ -262,9 +265,10 @@ def decide(
         if reached_caps(claim.caps, spend):
             verdicts[claim] = Admission.CAPPED
             continue
-        rooms = _rooms(claim, spend, outage)
+        is_free = claim.tariff.prices.is_known and not claim.reserved_usd
+        rooms = _rooms(claim, spend, None if is_free else outage)
         if any(usd <= 0 for usd in rooms.values()):
-            verdicts[claim] = Admission.SHARE_SPENT
+            verdicts[claim] = Admission.STORE_DOWN
             continue
         full = [scope for scope in claim.caps if _is_full(scope, claim, rooms[scope], held[scope], awaited)]
         if not full:

@@ -16,6 +16,7 @@ from edge.money.prices.tariffs import UNPRICED, Payee, Payer, Scope
 from edge.money.shares import PAID_THROUGH, for_all_gateways
 from edge.money.storage.schema import CORRECTION, WHOLE_MONTH
 from edge.money.storage.usage_file import ESTIMATED_BASES, ROUNDING_USD
+from grid.contract.names import limited_name
 
 if TYPE_CHECKING:
     import sqlite3
@@ -30,9 +31,14 @@ _SUMS: Final = """
     )
     FROM sums AS m WHERE period = :month AND (amount != 0 OR source != 'usage')
 """
+_LINK: Final = "INSERT OR IGNORE INTO sums VALUES (?, 'charges', ?, ?, 'tokens', ?, 0)"
 _DAYS: Final = tuple(f"-{day:02}" for day in range(1, 32))
 # Naming each day lets SQLite find a tenant's rows by the primary key.
 _TENANTS_DAYS: Final = f"day IN ({', '.join('?' * len(_DAYS))}) AND tenant = ? GROUP BY day"
+_SPELLINGS: Final = """
+    SELECT ?1 UNION SELECT tenant FROM usage WHERE lower(tenant) = ?1 AND tenant != lower(tenant)
+    UNION SELECT name FROM shares WHERE lower(name) = ?1 AND name != lower(name)
+"""
 _TENANTS_SHARES: Final = f"""
     SELECT day = ?, writer GLOB '{CORRECTION}*', total(amount) FROM shares
     WHERE prefix = ? AND month = ? AND kind = 'tenant' AND name = ? AND detail = ? GROUP BY 1, 2
@@ -81,6 +87,14 @@ class MonthTotals:
                     self._add_shares(day, source, kind, name, detail, amount)
         self.own = upstream_costs(by_payee, by_model)
 
+    def remember_accounts(self, payees: Mapping[Payee, str]) -> None:
+        """Record that a renamed account counts its upstream's spend, in case the upstream is renamed next."""
+        for payee, past in self.own_accounts.items():
+            account = payees.get(payee)
+            if account and account not in past:
+                past.add(account)
+                self._database.execute(_LINK, (self._today[:7] + WHOLE_MONTH, *payee, account))
+
     def of_tenant(
         self, tenant: str, detail: str, local: list[Reservation], remote: list[Reservation]
     ) -> Costs:
@@ -94,18 +108,18 @@ class MonthTotals:
         today = (self._today, Payer("tenant", tenant))
         earlier = (EARLIER, Payer("tenant", tenant))
         query = f"SELECT day, {TENANT_AMOUNTS[detail]} AND {_TENANTS_DAYS}"
-        days = self._database.execute(query, [*[month + day for day in _DAYS], tenant]).fetchall()
-        own: Costs = {
-            today: sum(amount for day, amount in days if day == self._today),
-            earlier: sum(amount for day, amount in days if day != self._today),
-        }
-        elsewhere: Costs = {}
-        corrections: Costs = {}
-        if self._prefix is not None:
-            rows = self._database.execute(_TENANTS_SHARES, (self._today, self._prefix, month, tenant, detail))
+        own: Costs = {today: 0.0, earlier: 0.0}
+        elsewhere: Costs = defaultdict(float)
+        corrections: Costs = defaultdict(float)
+        execute = self._database.execute
+        spellings = execute(_SPELLINGS, (limited_name(tenant),)) if "@" in tenant else [(tenant,)]
+        for (name,) in spellings:
+            for day, amount in execute(query, [*[month + day for day in _DAYS], name]):
+                own[today if day == self._today else earlier] += amount
+            rows = execute(_TENANTS_SHARES, (self._today, self._prefix, month, name, detail))
             for is_today, is_correction, amount in rows:
                 amounts = corrections if is_correction else elsewhere
-                amounts[today if is_today else earlier] = amount
+                amounts[today if is_today else earlier] += amount
         return for_all_gateways(self.ended(own, local), self.ended(elsewhere, remote), corrections)
 
     def ended(self, booked: Costs, running: Iterable[Reservation]) -> Costs:

@@ -107,9 +107,9 @@ class OutageTable:
         return Outage(self._files, self._by_scope(spent), self._by_scope(self._costs(_RESERVED)))
 
     def _costs(self, query: str) -> Costs:
-        costs: Costs = {}
+        costs: Costs = defaultdict(float)
         for kind, name, detail, day, usd in self._database.execute(query, (self._prefix, self._today[:7])):
-            costs[day, Item(kind, name, detail, day).scope] = max(0.0, usd)
+            costs[day, Item(kind, name, detail, day).scope] += max(0.0, usd)
         return costs
 
     def _by_scope(self, costs: Costs) -> dict[Scope, Spend]:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from edge.money import breakdowns, reservations
 from edge.money.books import read_books, read_upstream_books
-from edge.money.caps import Admission, Claim, Costs, Reservation, Spend, decide, spend_by_scope
+from edge.money.caps import Admission, Claim, Costs, Outage, Reservation, Spend, decide, spend_by_scope
 from edge.money.copies import EarlierSpend, check_earlier_spend
 from edge.money.corrections.earlier_charges import break_down_month
 from edge.money.liveness_lock import LivenessLock
@@ -130,6 +130,7 @@ def commit(
             if sharing is not None:
                 receive(database, sharing, month)
             totals = MonthTotals(database, batch.today, None if sharing is None else sharing.prefix)
+            totals.remember_accounts(batch.payees)
             statement, ahead = _check_and_reserve(database, liveness_lock, batch, totals, sharing, outage)
             writer = secrets.token_hex(8) if connection is None else connection.name
             recorded = breakdowns.record(database, writer, batch.entries, ahead)
@@ -200,10 +201,9 @@ def _check_and_reserve(
         outage.set_aside(cut_off)
         outage.add(batch.entries)
     share = outage.read(local) if outage is not None and batch.claims else None
-    verdicts, added = decide(batch.claims, statement.spend, local + remote, batch.payees, batch.today, share)
     if sharing is not None and sharing.refuses:
-        verdicts = dict.fromkeys(batch.claims, Admission.UNSAVED)
-        added = []
+        share = Outage(0, {}, {})
+    verdicts, added = decide(batch.claims, statement.spend, local + remote, batch.payees, batch.today, share)
 
     ahead = Entries()
     for claim, verdict in verdicts.items():

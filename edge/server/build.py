@@ -6,6 +6,7 @@ are read here. Live traffic is unaffected until the server activates the result.
 
 import ssl
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 from pathlib import Path as FilesystemPath
 
@@ -20,6 +21,7 @@ from edge.filters.context import FilterContext
 from edge.filters.registry import build_chains
 from edge.filters.secret_reader import FilterConfigError, SecretReader
 from edge.server.effective_config import effective_config
+from edge.server.price_checks import check_prices
 from edge.server.runtime_config import ProcessContext, RuntimeConfig, digest
 from edge.store.plan import StoreConfigError, plan_store
 from edge.store.settings import StorePlan, StoreSettings
@@ -67,6 +69,8 @@ def build(
         # If the name of an invalid cluster is unreadable, any reference to a missing cluster may have meant
         # that cluster. Those errors would only distract from the real one.
         problems += [p for p in rejected.problems if found.unusable is not None or "no cluster" not in p.why]
+    errors, warnings = check_prices(loaded, chains, previous.chains if previous else {})
+    problems += errors
     if chains and plan is not None and plan.settings.keys_secret and plan.keys_file is None:
         why = "has no key file to share: set keys_file, or the file of api_key_auth"
         problems.append(loaded.document.problem(("store", "keys_secret_file"), why))
@@ -80,7 +84,7 @@ def build(
     if problems:
         raise ConfigRejected(problems, read)
     return RuntimeConfig(
-        loaded,
+        replace(loaded, warnings=(*loaded.warnings, *warnings)),
         chains,
         clusters,
         tls,

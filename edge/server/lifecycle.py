@@ -137,7 +137,6 @@ class Server:
         self._owner_keeper.follow(config)
         self._keeping_owners = self._group.create_task(self._owner_keeper.run())
         self._syncing_keys = self._group.create_task(self._key_sync.run(lambda: self.config or config))
-        await self._usage_saver.first_read()
         try:
             await self.apply(config)
         except OSError:

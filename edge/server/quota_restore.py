@@ -10,6 +10,7 @@ from edge.filters.usage.filter import Usage
 from edge.money.periods import day_of
 from edge.money.storage.usage_file import UsageFileError, read_totals
 from edge.server.runtime_config import RuntimeConfig
+from grid.contract.names import limited_name
 
 _DAY_S = 86_400
 
@@ -30,7 +31,7 @@ def restore_quotas(config: RuntimeConfig, wall: float) -> None:
         for file in _files_within(quota, chains):
             with suppress(UsageFileError):  # `restore_usage` reports it
                 for row, amounts in read_totals(file, day_of(wall // window_s * window_s)).items():
-                    used[row.tenant] += amounts.input_tokens + amounts.output_tokens
+                    used[limited_name(row.tenant)] += amounts.input_tokens + amounts.output_tokens
         quota.counts.advance(wall)
         quota.counts.earlier = dict(used)
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from edge.config.short_expansion import ExpandedDocument
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.journal import Journal
-from edge.money.caps import Admission
+from edge.money.caps import TRY_AGAIN
 from edge.money.liveness_lock import LivenessLock
 from edge.money.periods import month_before
 from edge.money.storage.connection import UsageConnection
@@ -72,7 +72,6 @@ class UsageSaver:
         self._is_stopped = False
         self.has_lost_usage = False
         self._is_due = asyncio.Event()
-        self._has_read_files = asyncio.Event()
 
     def follow(self, config: RuntimeConfig) -> None:
         """Start saving the journals of *config*'s `usage` filters, and adopt its prices and store."""
@@ -85,10 +84,13 @@ class UsageSaver:
             if usage.options.on_store_failure == "reject":
                 self._needing_store.add(usage.journal)
             self._metrics.account.admit(
-                [*usage.options.accounts, *(each.account for each in usage.declared.values() if each.account)]
+                [
+                    *usage.options.accounts,
+                    *(each.account for each in usage.book.declared.values() if each.account),
+                ]
             )
             usage.journal.save_soon = self._is_due.set
-            usage.journal.tariffs += usage.all_tariffs()
+            usage.journal.tariffs += usage.book.all_tariffs()
             if usage.journal not in self._journals:
                 self._journals.append(usage.journal)
 
@@ -128,17 +130,6 @@ class UsageSaver:
                 log.info("using published prices", extra={"note": line})
         self._logged = {*warnings, *prices}
 
-    async def first_read(self) -> None:
-        """Wait until `run` has read the usage files, which say which upstreams have reported a cost.
-
-        Until then, such an upstream counts as free if its configured price is 0. This gives up after one
-        second, so that a slow disk or an unreachable store does not keep the gateway from starting.
-        """
-        if any(journal.tariffs and journal.file is not None for journal in self._journals):
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_SAVE_INTERVAL_S):
-                    await self._has_read_files.wait()
-
     async def run(self) -> None:
         """Save usage every second, and a last time after `stop`.
 
@@ -165,7 +156,6 @@ class UsageSaver:
                 is_behind = journal in self._syncs and self._syncs[journal].is_behind
                 if journal.file is not None and (journal.needs_file or is_behind):
                     await self._save(journal, journal.file)
-            self._has_read_files.set()
             if is_last:
                 self._report_unsaved()
                 return
@@ -243,8 +233,7 @@ class UsageSaver:
         If new requests wait for a reservation and this transaction told none to keep waiting, the next save
         is started instead, and sends both results together. That shortcut is not taken at shutdown.
         """
-        verdicts = statement.verdicts.values() if statement else ()
-        must_retry = Admission.WAIT in verdicts or Admission.WAIT_FOR_BUDGET in verdicts
+        must_retry = statement is not None and not TRY_AGAIN.isdisjoint(statement.verdicts.values())
         if journal.has_waiting and not must_retry and not self._is_stopped:
             self._is_due.set()
             return
@@ -327,7 +316,7 @@ def published_prices(config: RuntimeConfig, wall: float) -> list[str]:
     """
     lines = []
     for usage in config.filters(Usage):
-        for tariff in usage.tariffs.values():
+        for tariff in usage.book.all_tariffs():
             listing = tariff.prices.listing
             if listing is not None:
                 upstream = f"{tariff.payee.model} at {tariff.cluster or 'its external candidates'}"

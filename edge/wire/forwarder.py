@@ -28,6 +28,7 @@ from edge.wire.upstream import UpstreamConnection, UpstreamRequest
 _SAFE: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
 
 EXCERPT_BYTES: Final = 4096
+_LEAST_OVERTIME_S: Final = 30.0
 
 _MAX_ATTEMPTS: Final = 16
 """The most upstream attempts of one request across all clusters, which prevents a retry storm.
@@ -47,6 +48,7 @@ class Forwarder(UpstreamRequest):
         "_dial",
         "_endpoint",
         "_ends_at",
+        "_is_overdue",
         "_key_mask",
         "_max_attempts",
         "_max_response_bytes",
@@ -80,7 +82,7 @@ class Forwarder(UpstreamRequest):
         self._attempts = self._response_bytes = 0
         self._max_response_bytes = max_response_bytes
         self._max_attempts = cluster.caps.attempts
-        self._replying = False
+        self._replying = self._is_overdue = False
         self._key_mask: KeyMask | None = None
 
     def attempt(self, last: Cause | None = None) -> None:
@@ -212,20 +214,29 @@ class Forwarder(UpstreamRequest):
         self._next(Cause.TLS)
 
     def on_timeout(self) -> None:
-        """Fail with the total, idle or first-byte timeout."""
-        deadline = self._deadline()
+        """Fail with the total, idle or first-byte timeout. A billed response gets as long again to arrive."""
+        deadline, upstream, handler = self._deadline(), self._upstream, self._writer.handler
+        cause = Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT
         if deadline is not None and self._wheel.now >= deadline:
-            self._fail(Cause.TOTAL_TIMEOUT)
-        else:
-            self._fail(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
+            cause = Cause.TOTAL_TIMEOUT
+        if self._replying or self._is_overdue or upstream is None or not handler.outlive_timeout():
+            self._fail(cause)
+            return
+        overtime_s = max(self._cluster.timeouts.first_byte_s, _LEAST_OVERTIME_S)
+        self._is_overdue, self._ends_at = True, self._wheel.now + overtime_s
+        self._arm(upstream, overtime_s)
+        response = handler.answer_timeout(RemoteFault(cause, unsent=False, endpoint=self._name()))
+        if response is not None:
+            self._writer.respond(response, reads_on=True)
 
     def go_on_alone(self) -> None:
         """Limit the rest of a request whose client has left to the cluster's first-byte timeout."""
-        self._ends_at = self._wheel.now + self._cluster.timeouts.first_byte_s
+        if not self._is_overdue:
+            self._ends_at = self._wheel.now + self._cluster.timeouts.first_byte_s
 
     def _deadline(self) -> float | None:
         total_s, ends_at = self._cluster.timeouts.total_s, self._ends_at
-        if total_s is None:
+        if total_s is None or self._is_overdue:
             return ends_at
         return self._started_at + total_s if ends_at is None else min(ends_at, self._started_at + total_s)
 

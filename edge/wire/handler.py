@@ -186,6 +186,14 @@ class Handler:
         """Return whether the upstream's response is to be read to its end, although the client has left."""
         return False
 
+    def outlive_timeout(self) -> bool:
+        """Return whether to wait on for a response that has not begun in time, because it will be billed."""
+        return False
+
+    def answer_timeout(self, fault: RemoteFault) -> Response | None:  # noqa: ARG002
+        """Return the client's error for such a timeout, or None if nobody is to get one yet."""
+        return None
+
     def write_off(self) -> bool:
         """Release what the request holds if its client has left, and return whether that is so."""
         return False

@@ -160,6 +160,7 @@ class Cluster:
         self.watchers: list[Callable[[Endpoint, bool], None]] = []
         self.connected: Callable[[float], None] | None = None
         self.authority = authority or (tls.server_name if tls else str(self.endpoints[0]))
+        self.url = f"{'https' if tls else 'http'}://{self.authority}/"
         self.host_line = host_line(self.authority)
         balancing = balancing or Balancing()
         self.key_from = balancing.key_from

@@ -129,10 +129,9 @@ class ResponseWriter:
         self._downstream.write(chunk(event) + LAST_CHUNK if self._chunked else event)
         self._finish(_COMPLETE)
 
-    def respond(self, response: Response) -> None:
-        """Write a complete local response."""
+    def respond(self, response: Response, reads_on: bool = False) -> None:
+        """Write a complete local response. With *reads_on*, the upstream's own is still read, and dropped."""
         self.wants_body = False
-        self._forwarder = None
         dispatcher = self._downstream.listener.dispatcher
         fields = [(b"date", dispatcher.date()), *response.fields]
         reply = Reply(response.status, fields, local=True)
@@ -148,7 +147,10 @@ class ResponseWriter:
             self._out.append(response.body)
             self._sent = len(response.body)
         self._flush()
-        self._finish(_COMPLETE)
+        if reads_on:
+            self._go_on_alone(_COMPLETE)
+        else:
+            self._finish(_COMPLETE)
 
     def cancel(self, end: End) -> None:
         """End the request because the client left or is being disconnected.
@@ -173,7 +175,7 @@ class ResponseWriter:
         self._downstream = AbsentClient(client.listener, self._give_up)
         self._left_as = end
         self._sent_to_client = self._sent
-        client.on_request_done(keep=False, reset=False)
+        client.on_request_done(keep=self._keep_alive, reset=False)
         self.resume()
 
     def _give_up(self) -> None:

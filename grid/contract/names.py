@@ -52,6 +52,11 @@ def overlay_configmap(network: str, gateway: str) -> str:
     return f"{OVERLAY_PREFIX}{_truncate(network, _PART_LENGTH)}-{_truncate(gateway, _PART_LENGTH)}-{suffix}"
 
 
+def limited_name(tenant: str) -> str:
+    """Return the name under which limits count *tenant*: an email address has its ASCII letters lowered."""
+    return tenant.encode().lower().decode() if "@" in tenant else tenant
+
+
 def site_cluster(site: str) -> str:
     """Return the name of the gateways' upstream cluster that a site's own servers share by default."""
     return f"gateway-{site}"

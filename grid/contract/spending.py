@@ -11,19 +11,37 @@ MAX_USD: Final = 1e9
 OTHER_MODELS: Final = ""
 """The `model` of the prices that apply to a provider's models without their own."""
 
+_Name = Annotated[str, Meta(max_length=256)]
 _Price = Annotated[float, Meta(ge=0, le=MAX_PRICE)]
 _Usd = Annotated[float, Meta(ge=0, le=MAX_USD)]
 
 
 class Prices(Struct, frozen=True, omit_defaults=True):
-    """One model's prices in USD per million tokens, under the names of a gateway's `spending`."""
+    """One model's prices in USD per million tokens, under the names of a gateway's `spending`.
 
-    model: Annotated[str, Meta(max_length=256)]
-    input_price: _Price
-    output_price: _Price
+    Attributes:
+        vendor: The ID in `genai-prices` of the vendor at the provider's endpoint, whose rates complete them.
+        prefers_listing: True if they apply only where the vendor does not list the model.
+    """
+
+    model: _Name
+    input_price: _Price | None = None
+    output_price: _Price | None = None
     cache_read_price: _Price | None = None
     cache_write_price: _Price | None = None
     long_cache_write_price: _Price | None = None
+    listed_as: _Name | None = None
+    vendor: _Name = ""
+    prefers_listing: bool = False
+
+    @property
+    def is_typed(self) -> bool:
+        return self.input_price is not None and self.output_price is not None
+
+    @property
+    def can_be_priced(self) -> bool:
+        """Whether they are complete, or may be completed. A server at an unknown URL must ask for that."""
+        return self.is_typed or bool(self.vendor or self.listed_as)
 
 
 class BackendSpending(Struct, frozen=True, omit_defaults=True):

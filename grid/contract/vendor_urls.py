@@ -1,26 +1,36 @@
-"""Recognise a vendor's API under an `http://` URL, which would send its key over the internet unencrypted.
-
-Such a URL is right only behind a sidecar that adds TLS. A stated port says that this is meant.
-"""
+"""Recognise a vendor's API by its URL, with the data in the `genai-prices` package."""
 
 import re
 from functools import lru_cache
 from typing import Final
 from urllib.parse import urlsplit
 
-OTHER_ADDRESSES: Final = {"https://api.together.ai/": "https://api.together.xyz/"}
-"""The addresses of vendors that `genai-prices` lists under another."""
-
+_OTHER_ADDRESSES: Final = {  # which the package does not list
+    r"https://api\.together\.ai([:/]|$)": "together",
+    r"https://[a-z]{2}\.api\.openai\.com([:/]|$)": "openai",
+    r"https?://[^/]+\.(api\.cognitive\.microsoft\.(com|us)|azure\.(us|cn))([:/]|$)|.*\?api-version=": "azure",
+}
 _PLAIN: Final = re.compile(r"http://([^/:]+):80(/.*)?")
 _PRIVATE_HOST: Final = re.compile(r"[^.]*|[0-9.]+|.*:.*|.*\.(svc|local|internal|localhost)")
 
 
-def vendor_form(url: str) -> str:
-    """Return the `https://` URL that a sidecar makes of `http://HOST:80`, and any other *url* unchanged."""
+@lru_cache(maxsize=1024)
+def vendor_id(url: str) -> str:
+    """Return the ID in `genai-prices` of the vendor at *url*, such as `openai`, or "" if it is unknown."""
     plain = _PLAIN.fullmatch(url)
-    if plain is None or _PRIVATE_HOST.fullmatch(plain[1]):
-        return url
-    return f"https://{plain[1]}{plain[2] or ''}"
+    if plain is not None and not _PRIVATE_HOST.fullmatch(plain[1]):  # a stated port 80: a sidecar adds TLS
+        url = f"https://{plain[1]}{plain[2] or ''}"
+    for pattern, vendor in _OTHER_ADDRESSES.items():
+        if re.match(pattern, url):
+            return vendor
+    if not url.startswith("https://"):  # no vendor serves plain HTTP, so spare the import
+        return ""
+    from genai_prices.data_snapshot import get_snapshot  # which takes half a second
+
+    try:
+        return get_snapshot().find_provider(None, None, url).id
+    except LookupError:
+        return ""
 
 
 @lru_cache(maxsize=1024)
@@ -30,13 +40,7 @@ def missing_tls(url: str) -> str:
     host = parts.hostname or ""
     if parts.scheme != "http" or parts.port is not None or _PRIVATE_HOST.fullmatch(host):
         return ""
-    from genai_prices.data_snapshot import get_snapshot  # which takes half a second
-
-    try:
-        get_snapshot().find_provider(
-            None, None, OTHER_ADDRESSES.get(f"https://{host}/", f"https://{host}{parts.path}")
-        )
-    except LookupError:
+    if not vendor_id(f"https://{host}{parts.path}"):
         return ""
     return (
         f"would send keys and prompts to a vendor unencrypted: write https://{host}{parts.path}, or "

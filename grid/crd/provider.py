@@ -70,19 +70,14 @@ class Cost(ResourceModel):
 
 
 class ModelPrices(ResourceModel):
-    """Prices in USD per million tokens. A cost that the API reports replaces them."""
+    """USD per million tokens. A vendor's listed rates fill the gaps. A reported cost comes first."""
 
-    input_price: Price = Field(description="USD per million prompt tokens.")
-    output_price: Price = Field(description="USD per million generated tokens.")
-    cache_read_price: Price | None = Field(
-        default=None, description="USD per million prompt tokens read from a cache; inputPrice if unset."
-    )
-    cache_write_price: Price | None = Field(
-        default=None, description="USD per million prompt tokens written to a cache; inputPrice if unset."
-    )
-    long_cache_write_price: Price | None = Field(
-        default=None, description="The same for a cache that lasts an hour or more; cacheWritePrice if unset."
-    )
+    input_price: Price | None = Field(default=None, description="The price of prompt tokens.")
+    output_price: Price | None = Field(default=None, description="The price of generated tokens.")
+    cache_read_price: Price | None = Field(default=None, description="The price of cache reads.")
+    cache_write_price: Price | None = Field(default=None, description="The price of cache writes.")
+    long_cache_write_price: Price | None = Field(default=None, description="The same for an hour or more.")
+    listed_as: Place | None = Field(default=None, description="The model's name in genai-prices.")
 
 
 class Spending(ModelPrices):
@@ -91,12 +86,9 @@ class Spending(ModelPrices):
     A cap covers all its models and all edges together. Days and months begin at 00:00 UTC.
     """
 
-    usd_per_day: Usd | None = Field(
-        default=None, description="The most to spend in a day; unlimited if unset."
-    )
-    usd_per_month: Usd | None = Field(
-        default=None, description="The most to spend in a calendar month; unlimited if unset."
-    )
+    usd_per_day: Usd | None = Field(default=None, description="The most to spend in a day.")
+    usd_per_month: Usd | None = Field(default=None, description="The most to spend in a calendar month.")
+    unlimited: bool | None = Field(default=None, description="Says that a paid API has no cap on purpose.")
     read_after_hang_up: bool | None = Field(
         default=None,
         description="Whether gateways read a stream to its end after its client has left. If unset, they do "
@@ -297,6 +289,21 @@ class ProviderSpec(ResourceModel):
     agents: tuple[NamedCapability, ...] | None = Field(
         default=None, description="Agents that are announced to other sites, but not routed."
     )
+
+    @classmethod
+    def rules(cls) -> Mapping[str, str]:
+        # kubectl drops an empty value, so a forgotten amount would lift the cap. Stored objects may lack one.
+        limited = (
+            "!has(@.spending) || has(@.spending.usdPerDay) || has(@.spending.usdPerMonth) || "
+            "@.spending.?unlimited.orValue(false)"
+        )
+        return {
+            f"{limited.replace('@', 'self')} || self.backendKind in ['local', 'remote'] || "
+            "self.spending.?inputPrice.orValue(1.0) + self.spending.?outputPrice.orValue(1.0) == 0.0 || "
+            f"oldSelf.hasValue() && !({limited.replace('@', 'oldSelf.value()')})": (
+                "a paid API's spending needs an amount in usdPerDay or usdPerMonth, or `unlimited: true`"
+            )
+        }
 
 
 class AdmissionStatus(ResourceModel):

@@ -7,7 +7,7 @@ from grid.contract.overlay import is_identifier
 from grid.crd.network import GridNetwork
 from grid.crd.provider import InferenceProvider
 
-_INSIDE_THE_GRID = ("local", "remote")
+INSIDE_THE_GRID = ("local", "remote")
 
 
 def routing_cluster(
@@ -27,7 +27,7 @@ def routing_cluster(
     if is_identifier(stated):
         return stated, ""
     shared = site_cluster(site)
-    if spec.backend_kind in _INSIDE_THE_GRID:
+    if spec.backend_kind in INSIDE_THE_GRID:
         return shared, ""
     # A provider gateway whose routes are all written by hand has none for a new cluster name.
     has_generated_routes = any(

@@ -185,7 +185,8 @@ def _nested(source: Json, shared: Mapping[str, Json], rules: Mapping[str, Mappin
         found["x-kubernetes-list-map-keys"] = ["type"]
     if source.get("title") in rules:
         found["x-kubernetes-validations"] = [
-            {"rule": rule, "message": message} for rule, message in rules[source["title"]].items()
+            {"rule": rule, "message": message} | ({"optionalOldSelf": True} if "oldSelf" in rule else {})
+            for rule, message in rules[source["title"]].items()
         ]
     return found
 

@@ -75,6 +75,8 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     api_cluster: str = ""
     # Each has the fields of Prices in order, since their names would fill the record.
     prices: Annotated[list[_PriceRow], msgspec.Meta(max_length=_MAX_NAMES + 1)] = []
+    # Those without an input or output price, for which an operator of 0.13.0 would reject the provider.
+    listed_prices: Annotated[list[_PriceRow], msgspec.Meta(max_length=_MAX_NAMES + 1)] = []
 
 
 _Records = Annotated[list[_Record], msgspec.Meta(max_length=MAX_RECORDS)]
@@ -174,6 +176,8 @@ def decode_capacities(
 def _record(capacity: ProviderCapacity, now: float) -> _Record:
     signals = capacity.signals
     known = capacity.measured and capacity.reading is not None
+    offered = (OTHER_MODELS, *capacity.models)
+    rows = [_PriceRow(*msgspec.structs.astuple(each)) for each in capacity.prices if each.model in offered]
     return _Record(
         capacity.provider,
         capacity.former_cluster or capacity.cluster,
@@ -203,11 +207,8 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         capacity.running,
         capacity.has_invalid_settings,
         capacity.cluster if capacity.former_cluster else "",
-        [
-            _PriceRow(*msgspec.structs.astuple(each))
-            for each in capacity.prices
-            if each.model == OTHER_MODELS or each.model in capacity.models
-        ],
+        [each for each in rows if each.is_typed],
+        [each for each in rows if not each.is_typed],
     )
 
 
@@ -254,5 +255,5 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         running=record.running,
         has_invalid_settings=record.has_invalid_settings,
         former_cluster=record.cluster if record.api_cluster else "",
-        prices=tuple(Prices(*msgspec.structs.astuple(each)) for each in record.prices),
+        prices=tuple(Prices(*msgspec.structs.astuple(each)) for each in record.prices + record.listed_prices),
     )

@@ -2,13 +2,19 @@
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
+from typing import Any
 
+from pydantic.alias_generators import to_camel
+
+from grid.contract.status import EdgeCap
 from grid.crd.network import GridNetwork, read_network
-from grid.crd.provider import InferenceProvider, read_provider
+from grid.crd.provider import InferenceProvider, Spending, read_provider
+from grid.crd.routing_cluster import INSIDE_THE_GRID, routing_cluster
 from grid.kube.api import GRID_NETWORK, INFERENCE_PROVIDER, Document
 from grid.reconcile import provider_settings
 from grid.reconcile.decide import policy
 from grid.reconcile.decide.gateways import resolve_gateways
+from grid.reconcile.decide.paid_apis import cap_at_edge, spending_error
 from grid.reconcile.decide.topology.clusters import TopologyDraft
 from grid.reconcile.decide.topology.routes import add_provider
 from grid.reconcile.observed_state import ObservedState
@@ -27,8 +33,13 @@ class Findings:
     warnings: list[str] = field(default_factory=list)
 
 
-def check_resources(documents: Collection[Document], site: str, namespace: str) -> Findings:
-    """Return the operator's errors and warnings for resources that passed the folder's validation."""
+def check_resources(
+    documents: Collection[Document], site: str, namespace: str, caps: Collection[EdgeCap] = ()
+) -> Findings:
+    """Return the operator's errors and warnings for resources that passed the folder's validation.
+
+    *caps* are those of the site's edge, if there are other sites, which they would keep from a paid API.
+    """
     networks = [read_network(each) for each in documents if each["kind"] == GRID_NETWORK.name]
     providers = [read_provider(each) for each in documents if each["kind"] == INFERENCE_PROVIDER.name]
     observed = ObservedState(site, namespace, tuple(networks))
@@ -41,10 +52,29 @@ def check_resources(documents: Collection[Document], site: str, namespace: str) 
     for provider in providers:
         who = f"InferenceProvider {provider.metadata.name}"
         found.errors += [f"{who}: {why}" for why in _provider_errors(provider, networks, namespace)]
+        spec, clusters = provider.spec, routing_cluster(provider, site, networks, ())
+        is_for_all = (
+            spec.backend_kind not in INSIDE_THE_GRID and not spec.access_policy.site_selector.match_labels
+        )
+        why = cap_at_edge(provider, site, [each.name for each in spec.models], clusters, caps)
+        if why and is_for_all and spec.spending is None:
+            found.errors.append(f"{who}: {why}. To keep it at this site, give it an accessPolicy")
         found.warnings += [f"{who}: {why}" for why in provider_settings.spec_warnings(provider)]
         if ignored := provider_settings.metrics_error(provider, namespace):
             found.warnings.append(f"{who}: metricsConfig is ignored: {ignored.message}")
     return found
+
+
+def edge_caps(edge_config: Any) -> Iterator[EdgeCap]:
+    """Yield the caps on upstreams in the `usage` filters of an edge's parsed configuration."""
+    for usage in (each for chain in edge_config["filter_chains"] for each in chain["filters"]):
+        paid = [{"model": model, "spending": each} for model, each in usage.get("paid", {}).items()]
+        for entry in (*paid, *usage.get("upstreams", ())):
+            stated = usage.get("accounts", {}).get(entry["spending"].get("account"), {}) | entry["spending"]
+            lines = [f"{to_camel(name)}: {stated[name]}" for name in Spending.model_fields if name in stated]
+            if stated.get("usd_per_day") is not None or stated.get("usd_per_month") is not None:
+                spending = "{" + ", ".join(line for line in lines if not line.endswith("None")) + "}"
+                yield EdgeCap(model=entry["model"], cluster=entry.get("cluster", ""), spending=spending)
 
 
 def _provider_errors(
@@ -56,8 +86,11 @@ def _provider_errors(
     if error := provider_settings.discovery_error(provider, namespace):
         yield f"modelDiscovery: {error.message}"
     for network in networks:
-        gateway = network.spec.provider_gateway
-        if gateway is not None and network.metadata.name == provider.spec.grid_network_ref:
+        if network.metadata.name != provider.spec.grid_network_ref:
+            continue
+        if error := spending_error(provider, network):
+            yield error.message
+        if gateway := network.spec.provider_gateway:
             draft = TopologyDraft()
             add_provider(draft, provider, gateway.namespace, None)
             yield from (message for _, message in draft.problems)

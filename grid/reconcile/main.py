@@ -20,11 +20,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import aiohttp
+import yaml
 
 from grid.folder.api import FolderApi
 from grid.folder.declared import DeclaredResources, read_declared
 from grid.folder.follower import FolderFollower
-from grid.folder.layout import TLS, FolderError, StateError
+from grid.folder.layout import OBJECTS, TLS, FolderError, StateError
 from grid.folder.references import essentials
 from grid.kube.api import KubeApi, KubeError
 from grid.kube.client import connect
@@ -34,7 +35,7 @@ from grid.mesh.manager import MeshManager
 from grid.mesh.metrics import MeshMetrics
 from grid.reconcile.admin_routes import admin_routes, partition_route
 from grid.reconcile.apply.applier import ActionApplier
-from grid.reconcile.check import check_resources
+from grid.reconcile.check import check_resources, edge_caps
 from grid.reconcile.explain_client import (
     LEASE_NAME,
     ExplainError,
@@ -126,7 +127,12 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _check(root: Path, declared: DeclaredResources, settings: OperatorSettings) -> int:
     if declared.problems:
         return _fail("\n".join(declared.problems), 2)
-    found = check_resources(declared.documents.values(), settings.site, settings.namespace)
+    caps = []
+    if any(each.stem != settings.site for each in (root / OBJECTS / "gridsites").glob("*.json")):
+        # A site may have no edge, and `praxis-edge -t` reports a file that is malformed.
+        with contextlib.suppress(OSError, yaml.YAMLError, ValueError, LookupError, TypeError, AttributeError):
+            caps = list(edge_caps(yaml.safe_load((root / "edge.yaml").read_text())))
+    found = check_resources(declared.documents.values(), settings.site, settings.namespace, caps)
     sys.stderr.writelines(f"grid-operator: warning: {line}\n" for line in found.warnings)
     if found.errors:
         return _fail("\n".join(found.errors), 2)

@@ -27,6 +27,10 @@ def released_admin(folder, command):
     subprocess.run(argv, cwd=release.source(release.NEWEST), check=True, capture_output=True)
 
 
+def ask_own(client):
+    return client.post("/v1/chat/completions", json={"model": "own"}).status_code
+
+
 @contextmanager
 def traffic(site):
     """Ask the site's edge for the model that both sites have, and require an answer each time."""
@@ -35,7 +39,7 @@ def traffic(site):
     def ask():
         with site_client(site) as client:
             while not stop.wait(0.02):
-                statuses[client.post("/v1/chat/completions", json={"model": "own"}).status_code] += 1
+                statuses[ask_own(client)] += 1
 
     with ThreadPoolExecutor(1) as pool:
         asking = pool.submit(ask)
@@ -68,8 +72,10 @@ def test_no_request_fails_and_a_half_used_cap_holds(tmp_path, monkeypatch, order
         clients = {name: stack.enter_context(site_client(site)) for name, site in sites.items()}
         for client in clients.values():
             wait_for(lambda client=client: who_answers(client), "vendor")
+            wait_for(lambda client=client: ask_own(client), 200)
         for site in sites.values():
             wait_for(site.members, set(HOSTS))
+            wait_for(lambda site=site: site.status("inferenceproviders", "own").get("phase"), "Available")
 
         monkeypatch.chdir(tmp_path)
         for upgraded, other in (order, reversed(order)):

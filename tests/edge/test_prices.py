@@ -94,7 +94,7 @@ def test_a_cap_without_any_price_is_refused(tmp_path, capfd, server, top, said):
         ("input_price: 3, output_price: 15", "usd_per_day:\n  default: 5\n  alice:", 1, "usd_per_day.alice: is empty"),
         ("input_price: 3, output_price: 15", "tokens_per_day:\n  default:", 1, "tokens_per_day.default: is empty"),
         ("input_price: 3, output_price: 15, account: ", "", 1, "spending.account: is empty"),
-        ("input_price: 3, output_price: 15", "accounts: {ours: {usd_per_day: 5}}", 1, "accounts.ours: limits nothing: add `account: ours`"),
+        ("input_price: 3, output_price: 15", "accounts: {ours: {usd_per_day: 5}}", 1, "limits nothing: add `account: ours` to the spending of m"),
         ("input_price: 3, output_price: 15, usd_per_day: null, account: null", "usd_per_month: null", 0, ""),
         ("input_price: 0, output_price: 0.02, cache_read_price: 0.0028", "usd_per_day: {default: null}", 0, ""),
     ],

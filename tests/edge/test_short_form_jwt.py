@@ -58,6 +58,7 @@ async def test_people_are_admitted_and_limited_under_their_own_names(tmp_path):
             ("jürgen", 200),
             ("guest_example.com#EXT#@contoso.onmicrosoft.com", 200),
             ("zoë@example.com", 429),
+            ("Zoë@Example.com", 429),
             ("a\u202eb", 401),
             ("\ud800", 401),
             ("*", 401),

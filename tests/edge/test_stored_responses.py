@@ -114,9 +114,12 @@ async def test_a_continuation_may_change_to_another_model_of_the_same_provider(t
         assert len(holder.received) == 2
 
 
-async def test_a_providers_own_id_passes_unless_that_is_turned_off(hops):
+async def test_a_providers_own_id_passes_in_a_grid_only_if_that_is_allowed(hops):
     fields = {"previous_response_id": "resp_old", "metadata": {"id": "resp_x"}, "input": "\ud83d"}
+    assert (await create(hops, **fields))[0] == 404, "without a store, another edge may know its owner"
+    await hops.start_edge(route=hops.affinity() | {"stored_responses": {"allow_provider_ids": True}})
     assert (await create(hops, **fields))[1].items() >= fields.items()
+    assert (await create(hops, input=[{"type": "item_reference", "id": "msg_old"}]))[0] == 200
     await hops.start_edge(route=hops.affinity() | {"stored_responses": {"allow_provider_ids": False}})
     for path in (PATH, PATH + b"/", b"/v1/%72esponses", PATH + b"/compact"):
         assert (await create(hops, path=path, **fields))[1]["error"]["code"] == "response_not_found"
@@ -185,17 +188,17 @@ async def test_an_item_reaches_its_provider_only_if_it_is_not_sent_whole(hops):
             {"approval_request_id": "msg_a"},
         ),
         ({**reasoning, "type": "reasoning"}, "a", {"id": "rs_a"}),
-        ({**reasoning, "type": "reasoning", "encrypted_content": "x"}, "b", {"id": "rs_a"}),
+        ({**reasoning, "type": "reasoning", "encrypted_content": "x"}, "a", {"id": "rs_a"}),
         ({**message, "role": "assistant", "content": "\ud83d"}, "b", {"id": "msg_a"}),
         ({"role": "user", "content": message["id"]}, "b", {}),
-        (reference({"id": "msg_b"}), "b", {}),
     ]:
         status, body = await create(hops, input=[item])
         assert (status, body["by"], body["got"]) == (200, provider, [item | changed]), item
     elsewhere = (await create(hops))[1]["output"][0]
     assert (await create(hops, input=[reference(message), reference(elsewhere)]))[0] == 400
     assert (await create(hops, input=[reference(elsewhere)], previous_response_id=first["id"]))[0] == 400
-    assert (await create(hops, store=False))[1]["output"][0] == {"id": "msg_b"}
+    assert (await create(hops, input=[reference({"id": "msg_b"})]))[0] == 404, "its owner is unknown"
+    assert (await create(hops, store=False))[1]["output"][1]["id"].startswith("rs_g1_")
     async with openai.AsyncOpenAI(
         base_url=f"{hops.edge.url()}/v1", api_key="key-of-acme", max_retries=0
     ) as sdk:

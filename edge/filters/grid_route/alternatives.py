@@ -5,13 +5,13 @@ A request that has nowhere else to go keeps waiting, because its server may stil
 
 from typing import Final
 
-from edge.chain import Chain, Exchange
+from edge.chain import Chain, Exchange, pricing_filters
 from edge.filters.grid_route.budget import within_budget
 from edge.filters.grid_route.state import RoutingState
 from edge.routing.eligibility import resident
 from edge.routing.snapshot import Snapshot
 from grid.contract.names import INFERENCE_MODEL
-from grid.contract.overlay import Admission, Candidate
+from grid.contract.overlay import Admission
 
 _OPEN: Final = Admission.NEW_AND_EXISTING
 # A fallback is never probed, so without requests its last failure would count for ever.
@@ -41,6 +41,7 @@ def has_alternative(exchange: Exchange, routing: RoutingState, snapshot: Snapsho
     if route is None:
         return False
     registry = routing.outliers.registry
+    pricing = pricing_filters(exchange, exchange.configuration.in_force())
     for each in resident(route.candidates, routing.rules.policy.sites):
         if each.stable_id == exchange.candidate or not (each.admission is _OPEN or each.overflow):
             continue
@@ -48,15 +49,6 @@ def has_alternative(exchange: Exchange, routing: RoutingState, snapshot: Snapsho
             since = routing.now() - _FAILURE_COUNTS_S
             if registry.was_unable(each.cluster, since) or registry.was_unable(each.stable_id, since):
                 continue
-        if not _is_capped(exchange, each):
-            return True
-    return False
-
-
-def _is_capped(exchange: Exchange, candidate: Candidate) -> bool:
-    chain = exchange.configuration.in_force()
-    for step in chain.steps if isinstance(chain, Chain) else ():
-        is_closed_at = getattr(step.filter, "is_closed_at", None)  # filters do not import each other
-        if is_closed_at is not None and is_closed_at(candidate, exchange.tenant or ""):
+        if not any(priced.is_closed_at(each, exchange.tenant or "") for priced in pricing):
             return True
     return False

@@ -1,18 +1,23 @@
-"""Restrict a tenant to free candidates once Grid reports that its budget is used up.
-
-`edge.money.prices.free_routes` decides which candidates are free.
-"""
+"""Restrict a tenant to free candidates once Grid reports that its budget is used up."""
 
 from dataclasses import replace
 
-from edge.chain import Chain, Exchange, Response, refuse
+from edge.chain import Exchange, Response, pricing_filters, refuse
 from edge.filters.metering.meter import TokenMeter
 from edge.money.periods import format_time
-from edge.money.prices.free_routes import is_free_by_quotas
+from edge.money.prices.pricebook import PriceBook, Pricing
 from edge.routing.snapshot import Snapshot, build_route
 from edge.telemetry.model_calls import runs_model
-from grid.contract.names import INFERENCE_MODEL
+from grid.contract.names import INFERENCE_MODEL, limited_name
 from grid.contract.overlay import Candidate
+
+
+def exhausted_name(exchange: Exchange, snapshot: Snapshot) -> str | None:
+    """Return the tenant's name as Grid spells it, if its budget is used up."""
+    tenant, names = exchange.tenant or "", snapshot.overlay.exhausted_tenants
+    if tenant in names or "@" not in tenant:
+        return tenant if tenant in names else None
+    return next((name for name in names if limited_name(name) == limited_name(tenant)), None)
 
 
 def within_budget(exchange: Exchange, snapshot: Snapshot, model: str) -> Snapshot | None:
@@ -21,7 +26,7 @@ def within_budget(exchange: Exchange, snapshot: Snapshot, model: str) -> Snapsho
     Returns None if the budget is used up and *model* has no free candidate. The snapshot is returned
     unchanged for a request that runs no model, such as counting tokens, and for a model that is down.
     """
-    if exchange.model is None or exchange.tenant not in snapshot.overlay.exhausted_tenants:
+    if exchange.model is None or exhausted_name(exchange, snapshot) is None:
         return snapshot
     if not runs_model(exchange.request, model):  # such as counting tokens
         return snapshot
@@ -43,19 +48,17 @@ def over_budget(exchange: Exchange, snapshot: Snapshot) -> Response:
 
     A budget without a period never resets, and an older operator does not report the time.
     """
-    resets_at = snapshot.overlay.budget_resets.get(exchange.tenant or "")
+    resets_at = snapshot.overlay.budget_resets.get(exhausted_name(exchange, snapshot) or "")
     reset = "" if resets_at is None else f" It resets at {format_time(resets_at)}."
     why = f"Your budget is used up.{reset} Ask the operator of this service to raise it."
     return refuse(exchange, 429, "budget_exhausted", why, fields=((b"x-should-retry", b"false"),))
 
 
 def _is_free(exchange: Exchange, candidate: Candidate) -> bool:
-    chain = exchange.configuration
-    for step in chain.steps if isinstance(chain, Chain) else ():
-        is_free_at = getattr(step.filter, "is_free_at", None)  # filters do not import each other
-        if is_free_at is not None and (step.applies is None or step.applies(exchange)):
-            by_tariff: bool | None = is_free_at(candidate)
-            if by_tariff is not None:
-                return by_tariff
-    meter = exchange.usage
-    return isinstance(meter, TokenMeter) and is_free_by_quotas(meter.quota_prices, candidate) is True
+    books = [each.book for each in pricing_filters(exchange, exchange.configuration)]
+    book = next(
+        (each for each in books if each.tariff_of(candidate, candidate.name)),
+        books[0] if books else PriceBook(),
+    )
+    quotas = exchange.usage.quota_prices if isinstance(exchange.usage, TokenMeter) else ()
+    return book.terms(candidate, candidate.name, quotas).pricing is Pricing.FREE

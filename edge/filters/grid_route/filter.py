@@ -122,7 +122,9 @@ class GridRoute(_FilterMetadata):
             codec = ResponseIdCodec(routing.rules.secrets)
             marks = ProviderMarks(stored.lasting_names) if file is None else None
             owners = context.state.get_or_create("responses", ResponseOwners, ResponseOwners)
-            responses = StoredResponses(routing, codec, stored.allow_provider_ids, marks, owners)
+            responses = StoredResponses(
+                routing, codec, stored.allow_provider_ids, marks, owners, context.store is not None
+            )
         catalog = context.state.get_or_create(
             context.filter_id, ToolCatalog, partial(ToolCatalog, context.now)
         )

@@ -190,12 +190,13 @@ class StoredResponseOptions(StrictModel):
     """Responses API routing, which needs `affinity`'s secret or a portable `session_affinity`.
 
     enabled: rewrite response and item IDs, so that later requests reach the provider that holds them.
-    allow_provider_ids: forward a `previous_response_id` that no edge issued, unless another tenant got it.
+    allow_provider_ids: forward IDs that no edge issued, unless another tenant got the response. If unset,
+        a tenant may not name an item by one, nor a response in a grid without a `store`.
     lasting_names: by a static candidate's cluster, a name by which IDs find it after the cluster is renamed.
     """
 
     enabled: bool = True
-    allow_provider_ids: bool = True
+    allow_provider_ids: bool | None = None
     lasting_names: dict[str, str] = Field(default_factory=dict)
 
 

@@ -13,6 +13,7 @@ from typing import Final, Protocol, runtime_checkable
 from edge.chain import Chain, Exchange, Request, Step
 from edge.config.params import OUTPUT_LIMITS
 from edge.filters.grid_route.targets import RouteTarget
+from edge.money.prices.pricebook import Pricing
 from edge.wire.handler import Peer
 from grid.contract.inference import INFERENCE_PATHS
 from grid.contract.overlay import Candidate
@@ -133,9 +134,9 @@ def lacks_limit(exchange: Exchange, path: bytes) -> bool:
 def _billers(chain: Chain, candidate: Candidate) -> list[Step]:
     """Return the `usage` filters that charge for requests to *candidate*."""
     found = []
-    for step in chain.steps:
-        bills = getattr(step.filter, "bills", None)  # filters do not import each other
-        if bills is not None and bills(candidate):
+    for step, priced in chain.pricing:
+        terms = priced.book.terms(candidate, candidate.name)
+        if terms.is_metered and terms.pricing is not Pricing.FREE:
             found.append(step)
     return found
 

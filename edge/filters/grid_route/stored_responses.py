@@ -11,7 +11,7 @@ import msgspec
 from edge.chain import WAIT, Exchange, Response, refuse
 from edge.config.paths import normalise
 from edge.filters.grid_route.balanced import start_failover
-from edge.filters.grid_route.budget import over_budget
+from edge.filters.grid_route.budget import exhausted_name, over_budget
 from edge.filters.grid_route.models_endpoint import AllowedModels
 from edge.filters.grid_route.response_id_rewriter import ResponseIdRewriter
 from edge.filters.grid_route.response_owners import Ownership, ResponseOwners, record_of
@@ -59,9 +59,10 @@ class StoredResponses:
 
     routing: RoutingState
     codec: ResponseIdCodec
-    allow_provider_ids: bool
+    allow_provider_ids: bool | None
     marks: ProviderMarks | None = None
     owners: ResponseOwners = field(default_factory=ResponseOwners)
+    has_store: bool = False
 
     def handles(self, exchange: Exchange) -> bool:
         path = match_path(normalise(exchange.request.path))
@@ -132,7 +133,9 @@ class StoredResponses:
         def public_item_id(own_id: str) -> str:
             return self.codec.encode_item(issued(own_id), tenant)
 
-        exchange.rewriter = ResponseIdRewriter(public_id, public_item_id if named.is_stored else None)
+        # Unstored reasoning comes back encrypted, and its ID must then say which provider can read it.
+        marks_items = named.is_stored or len(self._candidates(model)) > 1
+        exchange.rewriter = ResponseIdRewriter(public_id, public_item_id if marks_items else None)
         if stored is None and named.preferred and self._holder(snapshot, named.preferred[-1], model):
             stored = named.preferred[-1]
         if stored is None:
@@ -172,7 +175,7 @@ class StoredResponses:
         available for the stored response's model but not for *model*, 404 if the static candidates no longer
         have it, and otherwise 503.
         """
-        if exchange.tenant in snapshot.overlay.exhausted_tenants:
+        if exhausted_name(exchange, snapshot):
             with_paid = self.routing.snapshot_for(exchange.tenant, model)
             if with_paid is not None and self._holder(with_paid, stored, model) is not None:
                 return over_budget(exchange, snapshot)
@@ -218,14 +221,17 @@ class StoredResponses:
         previous = read_value(members, _PREVIOUS)
         if not isinstance(previous, str | None):
             raise ValueError(_PREVIOUS)
-        if previous and self.allow_provider_ids and not previous.startswith(PREFIX):
+        # Nobody records who owns an item, and a grid's edges learn who owns a response only through a store.
+        knows_owner = exchange.tenant is None or self.has_store or self.marks is not None
+        allows_raw = knows_owner if self.allow_provider_ids is None else self.allow_provider_ids
+        if previous and allows_raw and not previous.startswith(PREFIX):
             named.known[previous] = previous  # its owner is unknown, so no ID is issued for it
         elif previous:
             members[_PREVIOUS] = encoded(self._decode(previous, exchange, named))
         named.is_stored = bytes(members.get("store", b"")) != b"false"
-        has_items = resolve_items(
-            members, partial(self.codec.decode_item, tenant=exchange.tenant or ""), named
-        )
+        decode = partial(self.codec.decode_item, tenant=exchange.tenant or "")
+        checks_all = exchange.tenant is not None and not self.allow_provider_ids
+        has_items = resolve_items(members, decode, named, checks_all=checks_all)
         if has_items or _PREVIOUS in members:
             exchange.request.body = msgspec.json.encode(members)
 

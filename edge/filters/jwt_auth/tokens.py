@@ -151,7 +151,10 @@ def _values(claims: dict[str, Any], path: str | list[str]) -> list[Any]:
 
 def _meets(claims: dict[str, Any], required: RequiredClaim) -> bool:
     accepted = [(type(value), value) for value in required.any_of]  # in Python, 1 equals True
-    return any((type(value), value) in accepted for value in _values(claims, required.claim))
+    values = _values(claims, required.claim)
+    if required.claim in ("email_verified", ["email_verified"]):  # which some issuers omit, or send as text
+        values = [*values, any(value is True or value == "true" for value in values)]
+    return any((type(value), value) in accepted for value in values)
 
 
 def _is_unverified_email(claims: dict[str, Any], options: IssuerOptions) -> bool:

@@ -9,7 +9,9 @@ breaks off is charged only for what arrived. The exception is an API with `read_
 bills a whole answer even if the client leaves before it begins.
 """
 
+from collections import deque
 from collections.abc import Callable
+from statistics import median_high
 from typing import Final
 
 from edge.chain import Exchange, Request
@@ -17,7 +19,7 @@ from edge.filters.default_params import missing_defaults
 from edge.filters.metering.fields import Decoded, count_of, decode_request, read_request
 from edge.filters.metering.request_cost import RequestCost, read_form_cost, read_json_cost
 from edge.filters.multipart import is_multipart
-from edge.money.prices.model_prices import ModelPrices
+from edge.money.prices.pricebook import ModelPrices
 from edge.money.prices.tariffs import Tariff
 from edge.money.tokens.token_usage import Tokens, UsageReader
 from edge.telemetry.model_calls import MODEL_APIS, NO_TEXT_OUTPUT, api_path, output_limit_names
@@ -29,7 +31,9 @@ _JSON: Final = b"application/json"
 # For a paid answer without an output limit: what is reserved, and what is booked if nobody sees it.
 _LONGEST_ANSWER: Final = 65_536
 _LONG_ANSWER: Final = 8192
-_TOKENS_PER_S: Final = 250  # more than the models that hide their reasoning usually generate
+_TOKENS_PER_S: Final = 250  # until an upstream has shown its pace; more than most reasoning models generate
+# An answer with fewer tokens is mostly latency, and a quicker one may come from a cache.
+_LEAST_SAMPLE, _LEAST_SAMPLE_S = 50, 0.5
 _SILENCE_S: Final = 2.0  # a shorter pause is the pace of the visible output
 _SPAN_S: Final = 0.1  # events that are closer together are parsed and timed as one
 _ONLY_TEXT: Final = RequestCost()
@@ -74,6 +78,8 @@ class TokenMeter(UsageReader):
         self.drops_limit = False
         self.is_billed_whole = False
         self._clock: Callable[[], float] | None = None
+        self._sent_at = 0.0
+        self._paces: deque[float] | None = None
         self._first_event_at: float | None = None
         self._last_event_at = 0.0
         self._timed_until = 0.0
@@ -105,6 +111,10 @@ class TokenMeter(UsageReader):
         """From now on, note when a stream's events arrive, in case its cost must be estimated."""
         if self.streams:
             self._clock = clock
+
+    def begin_timing(self, now: float, paces: deque[float]) -> None:
+        """Book hidden work at the median of the upstream's *paces*, to which a whole answer adds its own."""
+        self._sent_at, self._paces = now, paces
 
     def observe(self, data: bytes, is_framed: bool) -> None:
         clock = self._clock
@@ -209,7 +219,7 @@ class TokenMeter(UsageReader):
             silence_s = until - self._last_event_at
             if self.open_tool_calls and self.is_answering and silence_s >= _SILENCE_S:
                 hidden_s += silence_s
-        timed = int(hidden_s * _TOKENS_PER_S) * self._answers
+        timed = int(hidden_s * median_high(self._paces or [_TOKENS_PER_S])) * self._answers
         return max(0, timed - self.summary_bytes // self.bytes_per_token)  # a summary is counted as seen
 
     def _unreported_answer(self, exchange: Exchange, until: float) -> Tokens:
@@ -291,6 +301,10 @@ class TokenMeter(UsageReader):
             self.is_cost_partial = exchange.end is not End.COMPLETE
             return used
         if tokens is not None:
+            seconds = (exchange.ended_at or 0.0) - self._sent_at
+            is_sample = self._answers == 1 and tokens[1] >= _LEAST_SAMPLE and seconds >= _LEAST_SAMPLE_S
+            if self._paces is not None and is_sample and not self.has_failed:
+                self._paces.append(tokens[1] / seconds)
             self.estimated = 0 if tokens[0] else self._prompt, output or 0
             if self.is_batch:
                 self.estimated = self._rest_of_batch(tokens)
@@ -326,6 +340,8 @@ class TokenMeter(UsageReader):
         """
         if exchange.observer is None:
             return _was_given_up(exchange) or self._is_billed_unseen(exchange)
+        if exchange.has_timed_out:
+            return not self.has_final_report
         is_parsed_body = self.is_object and self.unreported is not None  # also after the client has left
         is_whole = exchange.end is End.COMPLETE or is_parsed_body or self.is_done
         if self.has_final_report and (is_whole or not self.is_running_total):

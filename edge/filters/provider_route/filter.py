@@ -140,6 +140,7 @@ class ProviderRoute(_FilterMetadata):
             fields.get(name, b"") for name in (_CANDIDATE, _GRID, _REQUEST_ID, _REVISION, _CEILING)
         )
         kept_by_edge = fields.get(KEEP)
+        exchange.is_relayed = True
         exchange.names_backend = NAME_BACKEND in fields
         exchange.finds_alternative = _edge_has_alternative if HAS_ALTERNATIVE in fields else None
         route_id = candidate.decode("latin-1")

@@ -3,7 +3,7 @@
 import logging
 from typing import Final
 
-from edge.chain import Chain, Exchange, Response
+from edge.chain import Exchange, Response, pricing_filters
 from edge.config.vendors import bills_whole_streams
 from edge.filters.context import FilterContext
 from edge.telemetry.model_calls import runs_model
@@ -14,47 +14,43 @@ log = logging.getLogger("edge.usage")
 _UNENFORCED: Final = LocalFault(
     503,
     "upstream_spending_unsaved",
-    "This paid API has a spending cap that its provider gateway cannot enforce. Ask the operator to read "
-    "that gateway's log.",
+    "This paid API has a spending cap, and its provider gateway cannot count this model. Ask the operator to "
+    "read that gateway's log.",
     may_retry=False,
 )
 _ADVICE: Final = (
     "add `- {filter: usage, file: usage/provider.usage.db, priced_only: true}` after provider_route; in the "
     "chart, set persistence.enabled, and replicas: 1 or config.store"
 )
+_NO_PRICE: Final = "it has no listed price: give it `prices`, with inputPrice and outputPrice or listedAs"
 
 
 class BackendBills:
     """What a provider gateway knows about its backends' bills without a `usage` filter."""
 
     def __init__(self, context: FilterContext) -> None:
-        self.capped: set[str] = set()
-        self._billing_whole = {
-            name for name, each in context.clusters.items() if bills_whole_streams(each.authority)
-        }
-        self._explained: set[str] = set()
-        for backend in context.topology.upstreams.values() if context.topology else ():
-            if backend.spending is not None and backend.spending.has_cap:
-                self.capped.add(backend.name)
-            stated = backend.spending and backend.spending.read_after_hang_up
-            if stated:
-                self._billing_whole.add(backend.name)
-            elif stated is False:
-                self._billing_whole.discard(backend.name)
+        backends = context.topology.upstreams.values() if context.topology else ()
+        self._stated = {each.name: each.spending for each in backends if each.spending is not None}
+        self.capped = {name for name, spending in self._stated.items() if spending.has_cap}
+        self._clusters = context.clusters
+        self._explained: set[tuple[str, str]] = set()
 
     def refuse_unenforced(self, exchange: Exchange, cluster: str) -> Response | None:
         """Refuse a request to the capped *cluster*, unless it is free or a filter will count it."""
         if not runs_model(exchange.request, exchange.model):
             return None
-        chain = exchange.configuration
-        for step in chain.steps if isinstance(chain, Chain) else ():
-            keeps_cap = getattr(step.filter, "keeps_cap", None)  # filters do not import each other
-            applies = step.applies is None or step.applies(exchange)
-            if keeps_cap is not None and applies and keeps_cap(cluster, exchange.model or ""):
-                return None
-        if cluster not in self._explained:
-            self._explained.add(cluster)
-            log.error("a capped API is not served", extra={"cluster": cluster, "note": _ADVICE})
+        key = (cluster, exchange.model or "")
+        keepers = [
+            each for each in pricing_filters(exchange, exchange.configuration) if each.keeps_provider_caps
+        ]
+        if any(key in each.book.declared for each in keepers):
+            return None
+        if key not in self._explained:
+            self._explained.add(key)
+            advice = _NO_PRICE if keepers else _ADVICE
+            log.error(
+                "a capped API is not served", extra={"cluster": cluster, "model": key[1], "note": advice}
+            )
         return exchange.skip_paid_api(Cause.SPENDING_UNSAVED, _UNENFORCED)
 
     def bills_whole(self, exchange: Exchange) -> bool:
@@ -65,4 +61,7 @@ class BackendBills:
         usage = exchange.usage
         if usage is not None and usage.is_priced_upstream:
             return exchange.outlives_client
-        return exchange.cluster in self._billing_whole
+        stated, cluster = self._stated.get(exchange.cluster or ""), self._clusters.get(exchange.cluster or "")
+        if stated is not None and stated.read_after_hang_up is not None:
+            return stated.read_after_hang_up
+        return cluster is not None and bills_whole_streams(cluster.url, (exchange.model or "",))

@@ -22,12 +22,13 @@ from edge.filters.quota.options import Limits, Options
 from edge.filters.quota.state import UNLIMITED, Allowance, Usage, WindowCounts
 from edge.filters.quota.sync import QuotaSync, probe
 from edge.filters.quota.worker_counts import WorkerCounts
-from edge.money.prices.model_prices import ModelPrices, last_prices
+from edge.money.prices.pricebook import ModelPrices, last_prices
 from edge.money.tenant_spend import SpendCounter
 from edge.money.tokens.token_usage import Tokens
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.model_calls import is_free, runs_model
 from edge.wire.messages import HeaderPrefixCache
+from grid.contract.names import limited_name
 
 _UPSTREAM_HEADERS: Final = HeaderPrefixCache(b"x-ratelimit-")
 
@@ -122,7 +123,7 @@ class Quota(_FilterMetadata):
         # An upstream that has reported a cost is known not to be free. That knowledge is carried over, so
         # that a reload does not make it count as free again.
         prices.cost_reporters = first_prices.cost_reporters
-        tenants = {tenant: _allowance(limits, options) for tenant, limits in options.tenants.items()}
+        tenants = {limited_name(name): _allowance(each, options) for name, each in options.tenants.items()}
         default = _allowance(options.default, options)
         return cls(
             options, default, tenants, counts, sync, workers, spend, prices, context.metrics, context.wall
@@ -141,7 +142,7 @@ class Quota(_FilterMetadata):
             may_ask: Ask the store before refusing because of other processes' reservations, which may have
                 ended.
         """
-        tenant = exchange.tenant or ""
+        tenant = limited_name(exchange.tenant or "")
         allowance, usage, sync = self.tenants.get(tenant, self.default), None, self.sync
         costs_nothing = is_free(exchange.request)
         if allowance.requests != UNLIMITED or allowance.tokens != UNLIMITED:

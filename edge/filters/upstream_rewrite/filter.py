@@ -14,12 +14,14 @@ from edge.filters.path_aliases import replace_alias
 from edge.filters.secret_reader import FilterConfigError
 from edge.filters.upstream_rewrite.options import ClusterRewrite, Options
 from edge.filters.upstream_rewrite.params import with_params
+from grid.contract.vendor_urls import vendor_id
 
 
 class UpstreamRewrite:
     config: ClassVar[type[Options]] = Options
 
-    def __init__(self, options: Options) -> None:
+    def __init__(self, options: Options, at_openai: frozenset[str] = frozenset()) -> None:
+        self._at_openai = at_openai
         self._rules = {rule.name: rule for rule in options.clusters}
         self._allows_background = options.allow_background
         self._replaces_aliases = options.replace_aliases
@@ -40,7 +42,9 @@ class UpstreamRewrite:
                 raise FilterConfigError(f"no cluster {name!r}", "clusters", index, "name")
             if name in names[:index]:
                 raise FilterConfigError(f"{name!r} appears twice", "clusters", index, "name")
-        return cls(options)
+        changed = [context.clusters.get(rule.name) for rule in options.clusters if rule.params]
+        at_openai = [each.name for each in changed if each and vendor_id(each.url) in ("openai", "azure")]
+        return cls(options, frozenset(at_openai))
 
     def sent_headers(self, exchange: Exchange) -> list[bytes]:
         """Return the header names in the chosen cluster's `keep_headers`, so that paid APIs get them too."""
@@ -80,7 +84,7 @@ class UpstreamRewrite:
         params = rule.params.get(exchange.model or "") or rule.params.get("*")
         if params is not None and request.body and not is_multipart(request.fields.get(b"content-type", b"")):
             try:
-                request.body = with_params(request, params)
+                request.body = with_params(request, params, is_openai=rule.name in self._at_openai)
             except ValueError, RecursionError:
                 return refuse(exchange, 400, "invalid_body", "The body is not a valid JSON object.")
         if not self._allows_background and asks_for_background(request):

@@ -18,16 +18,16 @@ _MIN_THINKING_BUDGET: Final = 1024
 _MAX_DIGITS: Final = 18
 
 
-def with_params(request: Request, params: Params) -> bytes:
+def with_params(request: Request, params: Params, *, is_openai: bool = False) -> bytes:
     """Return the request's JSON body with the configured default, set and dropped parameters applied.
 
     A set output limit is a ceiling, so the client's own limit stays if it is lower. A request that only
     counts tokens gains no field. Raises ValueError or RecursionError for an invalid body.
     """
     given = read_members(request.body)
+    sent = [name for name, value in given.items() if value != encoded(None)]
     if params.default and not is_free(request):
-        stated = [name for name, value in given.items() if value != encoded(None)]
-        for name, default in missing_defaults(params.default, stated, api_path(request)).items():
+        for name, default in missing_defaults(params.default, sent, api_path(request)).items():
             given[name] = encoded(default)
     added = {} if is_free(request) else params.set
     # Other spellings go too, since a lenient parser could prefer them.
@@ -48,6 +48,10 @@ def with_params(request: Request, params: Params) -> bytes:
             members[name] = encoded(limit)
             if limit < asked:
                 _fit_thinking_budget(members, limit)
+    # OpenAI's reasoning models refuse Chat's older name, so it is sent there only if the client has used it.
+    is_added = "max_tokens" in members and "max_tokens" not in sent
+    if is_openai and is_added and api_path(request).endswith(b"/chat/completions"):
+        members["max_completion_tokens"] = members.pop("max_tokens")
     return msgspec.json.encode(members)
 
 

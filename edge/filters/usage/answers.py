@@ -28,11 +28,10 @@ TRANSIENT_REFUSALS: Final = {
         429, _BUDGET, "Your running requests have reserved the rest of your budget.", None, _RETRY_S
     ),
     Admission.UNSAVED: LocalFault(503, _UNSAVED, MESSAGES[_UNSAVED], None, _RETRY_S),
-    Admission.SHARE_SPENT: LocalFault(
+    Admission.STORE_DOWN: LocalFault(
         503,
         _UNSAVED,
-        "This gateway cannot reach the store that counts spending, and may spend no more without it. "
-        "Try again later.",
+        "This gateway cannot reach the store that counts spending. Try again later.",
         None,
         _RETRY_S,
     ),

@@ -6,18 +6,18 @@ they cost. `edge.server.usage_saver` writes the usage file.
 A request under a cap is sent upstream once its reservation and an estimate of its cost are in the usage file.
 Each save updates the estimate, and the final cost replaces it. So a gateway that is killed forgets no money.
 
-An ended request is priced once: by its upstream's tariff, or else by a quota's prices for its model. That
-amount goes to the usage file, and so to `spend_path`, and to the counter that Grid's budgets read.
+`edge.money.prices.pricebook` says what an attempt costs. That amount goes to the usage file, and so to
+`spend_path`, and to the counter that Grid's budgets read.
 """
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import ClassVar, Final
 
 from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, recheck, refuse
-from edge.config.vendors import bills_whole_streams
 from edge.filters.background import asks_for_background
 from edge.filters.context import FilterContext
 from edge.filters.hop_headers import BILLS_WHOLE
@@ -33,28 +33,26 @@ from edge.filters.usage.answers import (
     refusal_at_cap,
     spend_response,
 )
-from edge.filters.usage.declared import declared_tariffs
 from edge.filters.usage.journal import Journal
-from edge.filters.usage.options import Options, read_budgets, read_tariffs
+from edge.filters.usage.options import Options, read_budgets
 from edge.filters.usage.recent_prompts import prompt_blocks
+from edge.filters.usage.tariffs import read_price_book
 from edge.filters.usage.transcript import PlainTranscript, ask_for_json
 from edge.filters.usage.usage_requests import AttemptsRemover
 from edge.money.caps import Admission, Claim, reached_caps
 from edge.money.periods import day_of, first_of_month
-from edge.money.prices.free_routes import is_free_by_tariff
-from edge.money.prices.model_prices import last_prices
 from edge.money.prices.price_list import PriceList
-from edge.money.prices.tariffs import ANY_EXTERNAL, PROBES, UNPRICED, Tariff, upstream_name
+from edge.money.prices.pricebook import PriceBook, Pricing, Terms
+from edge.money.prices.tariffs import ANY_EXTERNAL, PROBES, UNPRICED, Payee, Tariff, upstream_name
 from edge.money.storage.charges import Basis, Charge
-from edge.money.storage.usage_file import Amounts, UsageFileError, UsageKey, is_writable, read_spent
+from edge.money.storage.usage_file import Amounts, UsageFileError, UsageKey, is_writable, read_cost_reporters
 from edge.money.tenant_spend import SpendCounter
 from edge.money.transaction import CommitResult
 from edge.routing.decision import Reason
 from edge.telemetry.model_calls import runs_model
 from edge.wire.faults import Cause
-from edge.wire.pool import Cluster
+from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import Candidate
-from grid.contract.topology import Upstream
 
 log = logging.getLogger("edge.usage")
 
@@ -79,26 +77,25 @@ class _FilterMetadata:
 class Usage(_FilterMetadata):
     """The usage filter, which records each request's tokens and cost, and enforces spending caps.
 
-    tariffs, declared: by cluster and model, the tariffs in its options, and those from a grid's topology.
+    keeps_provider_caps: True if it can enforce the caps that InferenceProviders declare.
     """
 
     def __init__(
-        self,
-        options: Options,
-        journal: Journal,
-        wall: Callable[[], float],
-        clusters: Mapping[str, Cluster] | None = None,
-        generated: Iterable[Upstream] = (),
+        self, options: Options, journal: Journal, wall: Callable[[], float], book: PriceBook
     ) -> None:
         self.options = options
         self.journal = journal
-        self.tariffs = read_tariffs(options, clusters)
-        self.declared = declared_tariffs(options, self.tariffs, generated)
-        self._billing_whole = _billing_whole(options, clusters or {})
+        self.book = replace(
+            book,
+            wall=wall,
+            cost_reporters=journal.cost_reporters,
+            hops_billing_whole=journal.hops_billing_whole,
+        )
+        self.keeps_provider_caps = journal.file is not None and options.provider_caps
+        self.path: tuple[str | int, ...] = ()  # where the configuration has it
         self.spend: SpendCounter | None = None
         self.wall = wall
         self._asked = frozenset(options.request_usage)
-        self._free = frozenset(options.free_clusters)
         self._budgets = read_budgets(options)
         self._spend_path = (options.spend_path or "").encode()
         self._spend_answers: dict[Exchange, Response] = {}
@@ -119,30 +116,23 @@ class Usage(_FilterMetadata):
         open_journal = partial(_open_journal, file, context.wall())
         journal = context.state.get_or_create(f"usage:{file}", Journal, open_journal)
         generated = context.topology.upstreams.values() if context.topology else ()
-        usage = cls(options, journal, context.wall, context.clusters, generated)
-        if has_prices or usage.declared:
+        usage = cls(options, journal, context.wall, read_price_book(options, context.clusters, generated))
+        usage.path = context.path
+        if has_prices or usage.book.declared:
             usage.spend = context.spend_counter()
         return usage
 
-    def all_tariffs(self) -> list[Tariff]:
-        return list((self.tariffs | self.declared).values())
-
-    def keeps_cap(self, cluster: str, model: str) -> bool:
-        """Return whether this filter enforces the cap that an InferenceProvider declares for a backend.
-
-        `provider_route` calls this.
-        """
-        has_lasting_file = self.journal.file is not None and self.options.provider_caps
-        return has_lasting_file and (cluster, model) in self.declared
-
     def needs_books(self) -> bool:
-        """Return whether there is a price above 0 or a limit, so that lost usage would lose money."""
-        if self._budgets.are_set:
-            return True
-        for tariff in self.all_tariffs():
-            if tariff.has_cap or is_free_by_tariff(tariff, (), self.wall()) is False:
+        """Return whether there is a price above 0 or a limit, so that lost usage would lose money.
+
+        A provider's cap does not count: its API is refused while the file cannot be written, and the
+        provider gateway must go on serving the site's own servers.
+        """
+        declared = [each for each in self.book.declared.values() if not each.account]
+        for tariff in (*self.book.configured.values(), *declared):
+            if tariff.has_cap or (tariff.prices.is_known and not tariff.prices.is_free(self.wall())):
                 return True
-        return False
+        return self._budgets.are_set
 
     def on_head(self, exchange: Exchange) -> Response | None:
         """Answer a GET of `spend_path` with the tenant's spend.
@@ -177,130 +167,49 @@ class Usage(_FilterMetadata):
             exchange.rewriter = None
         if not runs_model(exchange.request, exchange.model):
             return None
-        tariff = self.tariff_for(exchange)
         meter = exchange.usage  # from a quota, which may have prices, or from an earlier attempt
-        if tariff is None and meter is None and self.options.priced_only:
+        skips_unpriced = meter is None and self.options.priced_only
+        if skips_unpriced and not (self.book.configured or self.book.declared):
+            return None
+        terms = self.terms_for(exchange)
+        if skips_unpriced and terms.tariff is None:
             return None
         if not isinstance(meter, TokenMeter):
             meter = TokenMeter(exchange.request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS, keeps_decoded=True)
             exchange.usage = meter
-        meter.is_priced_upstream = meter.is_billed_whole = False
-        meter.is_free_upstream = bool(self._free) and not self._free.isdisjoint(exchange.cluster_names)
-        exchange.outlives_client = False
-        may_pay = exchange.is_external and not exchange.is_probe and not meter.is_free_upstream
-        if may_pay and self._escapes_budget(tariff, exchange.tenant or ""):
+        meter.is_priced_upstream = meter.is_billed_whole = exchange.outlives_client = False
+        meter.is_free_upstream = terms.pricing is Pricing.FREE
+        if (
+            terms.escapes_budgets
+            and not exchange.is_probe
+            and self._budgets.of(exchange.tenant or "").has_cap
+        ):
             return exchange.skip_paid_api(Cause.SPENDING_CAP, NO_PRICE)
-        if not self.options.allow_background and self._is_paid_background(exchange, meter, tariff):
+        may_pay = (terms.tariff is not None or exchange.is_external) and not meter.is_free_upstream
+        if may_pay and not self.options.allow_background and asks_for_background(exchange.request):
             return exchange.refuse(NO_BACKGROUND)
-        self._ask_for_usage(exchange, meter, tariff)
-        outcome = None
-        if tariff is None:
-            self.journal.begin(exchange, None)
-            if self._has_quota_price(exchange, meter):
-                exchange.outlives_client = not meter.streams or self._reads_on(exchange)
-        else:
-            outcome = self._begin_paid(exchange, meter, tariff)
+        self._ask_for_usage(exchange, meter, terms.tariff)
+        outcome = self._begin(exchange, meter, terms)
         meter.decoded = None
         return outcome
 
-    def _escapes_budget(self, tariff: Tariff | None, tenant: str) -> bool:
-        """Return whether *tenant* has a budget that could not count a paid API with this *tariff*."""
-        is_priced = is_free_by_tariff(tariff, self.journal.cost_reporters, self.wall()) is not None
-        return not is_priced and self._budgets.of(tenant).has_cap
+    def terms_for(self, exchange: Exchange) -> Terms:
+        meter, model = exchange.usage, exchange.model or ""
+        route = exchange.route
+        if route is None:  # a filter other than `grid_route` has chosen the cluster
+            cluster, stable_id = exchange.cluster or "", exchange.candidate or ""
+            route = Candidate(INFERENCE_MODEL, model, "", cluster, stable_id, external=exchange.is_external)
+        quotas = meter.quota_prices if isinstance(meter, TokenMeter) else ()
+        return self.book.terms(route, model, quotas)
 
-    def _has_quota_price(self, exchange: Exchange, meter: TokenMeter) -> bool:
-        prices = last_prices(meter.quota_prices, exchange.model or "")
-        return prices is not None and not meter.is_free_upstream and not prices.is_free(self.wall())
-
-    def _reads_on(self, exchange: Exchange) -> bool:
-        """Return whether the attempt's upstream is known to bill a whole stream after a hang-up."""
-        if exchange.trusts_unsent:
-            return (exchange.cluster, exchange.model) in self.journal.hops_billing_whole
-        return exchange.cluster in self._billing_whole
-
-    def _is_paid_background(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> bool:
-        """Return whether the attempt asks for a background response at an upstream that is not free."""
-        if not asks_for_background(exchange.request):
-            return False
-        if tariff is None:
-            return exchange.is_external and not meter.is_free_upstream
-        return is_free_by_tariff(tariff, self.journal.cost_reporters, self.wall()) is not True
-
-    def tariff_for(self, exchange: Exchange) -> Tariff | None:
-        """Return the price and the caps of the attempt's upstream; None if it has no price."""
-        if not (self.tariffs or self.declared):
-            return None
-        if exchange.route is not None:
-            return self.tariff_of(exchange.route, exchange.model or "")
-        key = (exchange.cluster or "", exchange.model or "")
-        return self.declared.get(key) or self.tariff_at(*key, exchange.is_external)
-
-    def tariff_of(self, candidate: Candidate, model: str) -> Tariff | None:
-        """Return the prices and caps of *model* at *candidate*, or None if it has none."""
-        return self._configured_for(candidate, model) or self.declared.get((candidate.cluster, model))
-
-    def _configured_for(self, candidate: Candidate, model: str) -> Tariff | None:
-        """Return the tariff in the options for *model* at *candidate*.
-
-        A price or cap under a site's cluster name applies to the site's paid API, with its spend, and not to
-        the site's own server. That ends once the API has an entry under its own cluster name.
-        """
-        if any((api, model) not in self.tariffs for api in candidate.api_clusters):
-            return self.tariff_at("", model, candidate.external is True)
-        for cluster in candidate.cluster_names:
-            tariff = self.tariffs.get((cluster, model))
-            if tariff is not None:
-                return tariff
-        return self.tariff_at("", model, candidate.external is True)
-
-    def tariff_at(self, cluster: str, model: str, is_external: bool) -> Tariff | None:
-        """Return the prices and caps of *model* at *cluster*, or None if it has none.
-
-        If *is_external*, the model's entry in the `paid` option is the fallback.
-        """
-        tariff = self.tariffs.get((cluster, model)) if cluster else None
-        if tariff is None and is_external:
-            return self.tariffs.get((ANY_EXTERNAL, model))
-        return tariff
-
-    def bills(self, candidate: Candidate) -> bool:
-        """Return whether a health probe to *candidate* costs money, so that this filter must meter it.
-
-        `grid_route` calls this.
-        """
-        tariff = self.tariff_of(candidate, candidate.name)
-        return tariff is not None and self._may_bill(tariff) and not self.is_free_at(candidate)
-
-    def _may_bill(self, tariff: Tariff) -> bool:
-        """Return whether the upstream is known to bill, has reported a cost, or has a cap or an account.
-
-        Any other upstream may be a self-hosted server that costs nothing.
-        """
-        reports_cost = tariff.payee in self.journal.cost_reporters
-        return tariff.is_known_to_bill or reports_cost or tariff.spending.has_cap or bool(tariff.account)
-
-    def is_free_at(self, candidate: Candidate) -> bool | None:
-        """Return whether requests to *candidate* cost nothing, or None if this filter knows no price for it.
-
-        An upstream with a tariff that has ever reported a cost is not free. `grid_route` calls this.
-        """
-        tariff = self.tariff_of(candidate, candidate.name)
-        return is_free_by_tariff(tariff, self.journal.cost_reporters, self.wall())
-
-    def is_closed_at(self, candidate: Candidate, tenant: str) -> bool:
-        """Return whether a cap or *tenant*'s budget at *candidate* was used up when last read.
-
-        `grid_route` calls this.
-        """
-        tariff = self.tariff_of(candidate, candidate.name)
-        is_paid_api = candidate.external is True and self._free.isdisjoint(candidate.cluster_names)
-        if is_paid_api and self._escapes_budget(tariff, tenant):
-            return True
-        if tariff is None or not self._may_bill(tariff):
-            return False
-        caps = tariff.shared_caps() if self.is_free_at(candidate) else tariff.caps_for(tenant)
-        if tariff.budgets.of(tenant).has_cap:
+    def is_closed_at(self, route: Candidate, tenant: str) -> bool:
+        terms = self.book.terms(route, route.name)
+        tariff, has_budget = terms.tariff, self._budgets.of(tenant).has_cap
+        if tariff is None or not terms.is_metered or (terms.escapes_budgets and has_budget):
+            return terms.escapes_budgets and has_budget
+        if has_budget:
             self.journal.refresh_spend(tenant)
+        caps = tariff.shared_caps() if terms.pricing is Pricing.FREE else tariff.caps_for(tenant)
         return bool(reached_caps(caps, self.journal.known_spend))
 
     def _ask_for_usage(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> None:
@@ -325,15 +234,17 @@ class Usage(_FilterMetadata):
             return False
         return "*" in self._asked or not self._asked.isdisjoint(exchange.cluster_names)
 
-    def _begin_paid(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Response | None:
-        """Start an attempt at an upstream that has a tariff; return None to send it, WAIT or a refusal.
+    def _begin(self, exchange: Exchange, meter: TokenMeter, terms: Terms) -> Response | None:
+        """Start an attempt; return None to send it, WAIT or a refusal.
 
         Under a spending cap or a tenant's budget, this returns WAIT until the attempt's reservation is in the
         usage file. The upstream is skipped if a cap is known to be used up, or if a limit applies and the
         model has no price for the text that it would generate.
         """
-        if not self._may_bill(tariff):
-            self.journal.begin(exchange, tariff)
+        tariff = terms.tariff
+        if tariff is None or not terms.is_metered:
+            self.journal.begin(exchange, terms)
+            self._send(exchange, meter, terms)
             return None
         claim = self._claim(exchange, meter, tariff)
         if claim.is_limited and meter.has_output and tariff.prices.lacks_output_price:
@@ -343,9 +254,9 @@ class Usage(_FilterMetadata):
             return exchange.skip_paid_api(Cause.SPENDING_CAP, NO_RERANKING_PRICE)
         if self.journal.is_capped(claim):
             return self._refuse_at_cap(exchange, claim)
-        self.journal.begin(exchange, tariff)
+        self.journal.begin(exchange, terms)
         if not claim.is_limited:
-            self._send(exchange, meter, claim)
+            self._send(exchange, meter, terms, claim)
             return None
         # A request that only spilled here can wait for our own servers instead.
         wait_s = 0 if exchange.decision is Reason.SPILL or exchange.is_probe else self.options.wait_secs
@@ -363,13 +274,11 @@ class Usage(_FilterMetadata):
         meter.prompt_blocks = prompt_blocks(members, len(exchange.request.body))
         if exchange.is_probe:
             meter.request_cost.most_prompt_tokens += _CHAT_TEMPLATE_TOKENS
-        reports_cost = tariff.payee in self.journal.cost_reporters
-        is_free = is_free_by_tariff(tariff, self.journal.cost_reporters, wall) is True
-        meter.is_free_upstream = is_free
+        is_free = meter.is_free_upstream
         reserved_usd = most_usd(meter, tariff.prices, wall)
         # This upstream reports costs, but has no prices that bound a request's cost in advance. The request
         # reserves all that is left of the cap, so that such requests run one at a time.
-        if reports_cost and not reserved_usd:
+        if not reserved_usd and self.book.reports_cost(tariff):
             reserved_usd = _ALL_THAT_IS_LEFT_USD
         return Claim(
             tariff,
@@ -381,15 +290,12 @@ class Usage(_FilterMetadata):
             must_fit=exchange.is_probe,
         )
 
-    def _send(self, exchange: Exchange, meter: TokenMeter, claim: Claim) -> None:
-        stated, costs_money = claim.tariff.spending.read_after_hang_up, claim.reserved_usd > 0
-        if meter.streams and stated is not None:
-            exchange.outlives_client = stated
-        elif meter.streams:
-            exchange.outlives_client = costs_money and self._reads_on(exchange)
-        else:  # nothing shows what such an answer has cost, unless the gateway waits for it
-            exchange.outlives_client = costs_money or stated is True
-        self.journal.run(exchange, claim, partial(self._running_charge, exchange, meter, claim.tariff))
+    def _send(self, exchange: Exchange, meter: TokenMeter, terms: Terms, claim: Claim | None = None) -> None:
+        exchange.outlives_client = terms.reads_stream_on if meter.streams else terms.reads_body_on
+        if terms.pricing is Pricing.PRICED and (claim is not None or exchange.route is not None):
+            meter.begin_timing(exchange.clock(), self.journal.paces[exchange.cluster, exchange.model])
+        if claim is not None:
+            self.journal.run(exchange, claim, partial(self._running_charge, exchange, meter, claim.tariff))
 
     def _running_charge(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Charge:
         return running_charge(exchange, meter, tariff.prices, self.wall())
@@ -405,19 +311,20 @@ class Usage(_FilterMetadata):
         The wait may have been long, so the client's key and the tariff are checked again. If the tariff has
         changed, the attempt asks for a new reservation.
         """
-        current = self._tariff_in_force(exchange)
-        if isinstance(current, Response):
-            return current
-        if verdict is Admission.ADMITTED and current == claim.tariff:
-            self.journal.capped.discard(current.payee)
-            self._send(exchange, meter, claim)
+        terms = self._terms_in_force(exchange)
+        if isinstance(terms, Response):
+            return terms
+        if verdict is Admission.ADMITTED and terms.tariff == claim.tariff:
+            self.journal.capped.discard(claim.tariff.payee)
+            self._send(exchange, meter, terms, claim)
             return None
         self.journal.release(exchange)
-        if current != claim.tariff:
-            return self._begin_paid(exchange, meter, current)
+        if terms.tariff != claim.tariff:
+            meter.is_free_upstream = terms.pricing is Pricing.FREE
+            return self._begin(exchange, meter, terms)
         if verdict is Admission.CAPPED:
             return self._refuse_at_cap(exchange, claim)
-        is_unsaved = verdict in (Admission.UNSAVED, Admission.SHARE_SPENT)
+        is_unsaved = verdict in (Admission.UNSAVED, Admission.STORE_DOWN)
         cause = Cause.SPENDING_UNSAVED if is_unsaved else Cause.SPENDING_CAP
         return exchange.skip_paid_api(cause, TRANSIENT_REFUSALS[verdict])
 
@@ -443,15 +350,12 @@ class Usage(_FilterMetadata):
         meter, known = exchange.usage, self.journal.hops_billing_whole
         if not (bills_whole or known) or not isinstance(meter, TokenMeter) or not meter.streams:
             return
+        hop = (exchange.cluster or "", exchange.model or "")
         if bills_whole:
-            known.add((exchange.cluster, exchange.model))
+            known.add(hop)
         else:
-            known.discard((exchange.cluster, exchange.model))
-        tariff = self.journal.tariff_of(exchange)
-        if tariff is None:
-            exchange.outlives_client = bills_whole and self._has_quota_price(exchange, meter)
-        elif tariff.spending.read_after_hang_up is None:
-            exchange.outlives_client = bills_whole and not meter.is_free_upstream
+            known.discard(hop)
+        exchange.outlives_client = self.terms_for(exchange).reads_stream_on
 
     def on_write_off(self, exchange: Exchange) -> None:
         self.journal.write_off(exchange)
@@ -459,21 +363,17 @@ class Usage(_FilterMetadata):
     def on_end(self, exchange: Exchange) -> None:
         self.journal.usage_requests.end_attempt(exchange)
         meter = exchange.usage
-        tariff = self.journal.tariff_of(exchange)
-        if not self.journal.release(exchange) or not isinstance(meter, TokenMeter):
+        terms = self.journal.release(exchange)
+        if terms is None or not isinstance(meter, TokenMeter):
             return
         tokens = meter.settle(exchange)
         if exchange.observer is None and not (tokens[0] or tokens[1] or meter.is_unanswered):
             return
         amounts = Amounts(1, tokens[0], tokens[1], meter.cache_read, meter.cache_write, sum(meter.estimated))
         usage_key = self._usage_key(exchange, is_paid=meter.is_paid(exchange.is_external))
-        prices = last_prices(meter.quota_prices, exchange.model or "")
-        cached_share = 0.0
-        if tariff is not None:
-            cached_share = self._note_prompt(exchange, meter, tariff)
-            if tariff.prices.is_known or prices is None:
-                prices = tariff.prices
-        elif prices is None and (usage_key.is_paid or meter.reported_usd is not None):
+        tariff, prices = terms.tariff, terms.prices
+        cached_share = 0.0 if tariff is None else self._note_prompt(exchange, meter, tariff)
+        if prices is None and (usage_key.is_paid or meter.reported_usd is not None):
             prices = _NO_PRICES
         charges: dict[Basis, Charge] = {}
         if prices is not None:
@@ -487,19 +387,18 @@ class Usage(_FilterMetadata):
             add_to_spend(meter, usage_key.tenant, self.spend)
 
     def _note_prompt(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> float:
-        """Estimate the share of the prompt, from 0 to 1, that the API served from its prompt cache.
+        """Estimate the share of an unreported prompt, from 0 to 1, that the API served from its cache.
 
-        The share is 0 if the API reported its own token counts, or if the prompt is too short or too long to
-        be tracked. The prompt is also remembered for later estimates, but only if the share is above 0 or the
-        API's usage report mentions a cache.
+        The prompt is also remembered, if this answer or the tenant's earlier ones show that there is a cache.
         """
         recent, tenant, blocks = self.journal.recent_prompts, exchange.tenant or "", meter.prompt_blocks
-        if not blocks:
+        if not blocks or not tariff.caches_stopped_prompts:
             return 0.0
         share = 0.0
         if meter.tokens is None:
             share = recent.cached_share(tenant, tariff.payee, blocks, exchange.started_at)
-        if share > 0 or meter.cached_tokens() is not None:
+        was_stopped = meter.tokens is None and meter.has_begun and recent.has_any(tenant, tariff.payee)
+        if share > 0 or was_stopped or meter.cached_tokens() is not None:
             recent.remember(tenant, tariff.payee, blocks, exchange.clock())
         return share
 
@@ -508,8 +407,8 @@ class Usage(_FilterMetadata):
         tenant = PROBES if exchange.is_probe else exchange.tenant or ""
         return UsageKey(day_of(self.wall()), tenant, key_id, exchange.model or "", is_paid)
 
-    def _tariff_in_force(self, exchange: Exchange) -> Tariff | Response:
-        """Return the prices and caps of the attempt's upstream in the latest configuration.
+    def _terms_in_force(self, exchange: Exchange) -> Terms | Response:
+        """Return the terms of the attempt in the latest configuration.
 
         An error response is returned instead if the client is no longer authorized, or if a reload has
         removed the listener, this filter or the upstream's prices.
@@ -522,20 +421,11 @@ class Usage(_FilterMetadata):
             for step in chain.steps:
                 usage = step.filter
                 if isinstance(usage, Usage) and usage.journal is self.journal:
-                    tariff = usage.tariff_for(exchange)
+                    terms = usage.terms_for(exchange)
                     applies = exchange.is_probe or step.applies is None or step.applies(exchange)
-                    if tariff is not None and applies:
-                        return tariff
+                    if terms.tariff is not None and applies:
+                        return terms
         return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
-
-
-def _billing_whole(options: Options, clusters: Mapping[str, Cluster]) -> frozenset[str]:
-    """Return the clusters whose host, or whose `url` in *options*, bills a whole stream after a hang-up."""
-    hosts = [(name, cluster.authority) for name, cluster in clusters.items()]
-    hosts += [
-        (each.cluster, (each.url or "").partition("//")[2].partition("/")[0]) for each in options.upstreams
-    ]
-    return frozenset(name for name, host in hosts if bills_whole_streams(host))
 
 
 def _billed_as(exchange: Exchange, tariff: Tariff | None, *, awaits_price: bool) -> str:
@@ -560,9 +450,12 @@ def _is_openais(tariff: Tariff | None) -> bool:
 
 
 def _open_journal(file: Path | None, wall: float) -> Journal:
+    journal = Journal(file)
     try:
-        if file is not None:
-            read_spent(file, first_of_month(wall))  # refuses another program's file
+        if file is not None:  # or an API with prices of 0 that reports costs would start as free
+            journal.cost_reporters.update(
+                Payee(*row) for row in read_cost_reporters(file, first_of_month(wall))
+            )
     except UsageFileError as unusable:
         raise FilterConfigError(str(unusable), "file") from None
-    return Journal(file)
+    return journal

@@ -1,5 +1,6 @@
 """Buffer usage records and spending reservations in memory until the next save to the usage file."""
 
+from collections import defaultdict, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -8,20 +9,23 @@ from typing import Final, NamedTuple
 from edge.chain import Exchange
 from edge.filters.usage.recent_prompts import RecentPrompts
 from edge.filters.usage.usage_requests import UsageRequests
-from edge.money.caps import Admission, Claim, Reservation, Spend, reached_caps
+from edge.money.caps import TRY_AGAIN, Admission, Claim, Reservation, Spend, reached_caps
 from edge.money.periods import day_of
-from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Scope, Tariff
+from edge.money.prices.pricebook import Terms
+from edge.money.prices.tariffs import Payee, Scope, Tariff
 from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
 from edge.money.storage.usage_file import Amounts, UsageKey
 from edge.money.transaction import Batch, CommitResult
 
 _MAX_UNSAVED_ROWS: Final = 100_000
 _OTHER: Final = "*"
+_STORE_WAIT_S: Final = 5.0  # enough for a restart of the store
 
 
 class _Waiter(NamedTuple):
     claim: Claim
     deadline: float
+    store_deadline: float
     go_on: Callable[[Admission], None]
 
 
@@ -50,6 +54,7 @@ class Journal:
     recent_prompts: checksums of the prompts that the upstreams probably have in their prompt caches.
     usage_requests: which upstreams refuse to report usage.
     hops_billing_whole: the clusters and models whose provider gateway has said that they bill whole streams.
+    paces: by cluster and model, the tokens a second of the latest whole answers.
     save_soon: asks for a save to the usage file; None until the gateway runs.
     """
 
@@ -62,9 +67,10 @@ class Journal:
         self.cost_reporters: set[Payee] = set()
         self.recent_prompts = RecentPrompts()
         self.usage_requests = UsageRequests()
-        self.hops_billing_whole: set[tuple[str | None, str | None]] = set()
+        self.hops_billing_whole: set[tuple[str, str]] = set()
+        self.paces: dict[tuple[str | None, str | None], deque[float]] = defaultdict(lambda: deque(maxlen=9))
         self.save_soon: Callable[[], None] | None = None
-        self._begun: dict[Exchange, Tariff | None] = {}
+        self._begun: dict[Exchange, Terms] = {}
         self._waiting: dict[Exchange, _Waiter] = {}
         self._running: dict[Exchange, _Running] = {}
         self._entries = Entries()
@@ -99,11 +105,8 @@ class Journal:
             return False
         return bool(reached_caps(tariff.shared_caps(), self.statement.spend))
 
-    def begin(self, exchange: Exchange, tariff: Tariff | None) -> None:
-        self._begun[exchange] = tariff
-
-    def tariff_of(self, exchange: Exchange) -> Tariff | None:
-        return self._begun.get(exchange)
+    def begin(self, exchange: Exchange, terms: Terms) -> None:
+        self._begun[exchange] = terms
 
     def wait(
         self, exchange: Exchange, claim: Claim, wait_s: float, go_on: Callable[[Admission], None]
@@ -111,9 +114,11 @@ class Journal:
         """Queue a request's *claim* to reserve money, and call *go_on* with the verdict after the next save.
 
         If running requests have reserved the rest of a cap or budget, the claim is tried again at later saves
-        instead, until *wait_s* seconds have passed or its tariff has changed.
+        instead, until *wait_s* seconds have passed or its tariff has changed. It waits less for a store.
         """
-        self._waiting[exchange] = _Waiter(claim, exchange.clock() + wait_s, go_on)
+        now = exchange.clock()
+        store_wait_s = 0 if exchange.spending_stop else min(wait_s, _STORE_WAIT_S)  # once for each request
+        self._waiting[exchange] = _Waiter(claim, now + wait_s, now + store_wait_s, go_on)
         self._ask_to_save()
 
     def run(self, exchange: Exchange, claim: Claim, estimate: Callable[[], Charge]) -> None:
@@ -135,19 +140,13 @@ class Journal:
         self._followed.add(tenant)
         self._to_refresh.add(tenant)
 
-    def release(self, exchange: Exchange) -> bool:
-        """Drop a request's spending reservation and refund its provisional charge.
-
-        Returns whether the request was being tracked, that is, whether `begin` had been called for it.
-        """
-        if exchange not in self._begun:
-            return False
-        if self._begun.pop(exchange) is not None:
-            self._waiting.pop(exchange, None)
-            running = self._running.pop(exchange, None)
-            if running is not None and running.charged is not None:
-                self._refund(running.claim, running.day, running.charged)
-        return True
+    def release(self, exchange: Exchange) -> Terms | None:
+        """Drop a request's reservation, refund its provisional charge, and return the terms from `begin`."""
+        self._waiting.pop(exchange, None)
+        running = self._running.pop(exchange, None)
+        if running is not None and running.charged is not None:
+            self._refund(running.claim, running.day, running.charged)
+        return self._begun.pop(exchange, None)
 
     def add(
         self,
@@ -209,8 +208,6 @@ class Journal:
         self.known_spend |= statement.spend
         self.statement = statement
         self.cost_reporters |= statement.cost_reporters
-        for payee in statement.cost_reporters.difference(tariff.payee for tariff in self.tariffs):
-            self.cost_reporters.add(Payee(payee.model, ANY_EXTERNAL))  # the tariff that covers it, if any
         self._announce(statement.verdicts)
         self._tell_readers(statement)
 
@@ -247,8 +244,8 @@ class Journal:
                     self._refund(claim, self.statement.today, claim.first_charge)
                 continue
             waiter = self._waiting[exchange]
-            must_wait = verdict in (Admission.WAIT, Admission.WAIT_FOR_BUDGET)
-            if must_wait and exchange.clock() < waiter.deadline and claim.tariff in self.tariffs:
+            deadline = waiter.store_deadline if verdict is Admission.STORE_DOWN else waiter.deadline
+            if verdict in TRY_AGAIN and exchange.clock() < deadline and claim.tariff in self.tariffs:
                 continue
             if verdict is Admission.ADMITTED:
                 self._running[exchange] = _Running(claim, self.statement.today, claim.first_charge)

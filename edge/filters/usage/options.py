@@ -1,20 +1,14 @@
 """Options of the `usage` filter."""
 
-from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
 from edge.config.expand import FilePath
-from edge.config.problems import Path, did_you_mean
 from edge.config.spending import Billing, Budgets, Caps, Spending
 from edge.config.strict import StrictModel, rule
 from edge.config.values import Name
-from edge.config.vendors import find_listing, is_azure, unknown_deployment, vendor_id
-from edge.filters.secret_reader import FilterConfigError
-from edge.money.prices.price_list import PriceList, UnknownPrice, find_prices
-from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Tariff, TenantBudgets, upstream_name
-from edge.wire.pool import Cluster
+from edge.money.prices.tariffs import TenantBudgets
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
 
@@ -29,8 +23,9 @@ class PaidUpstream(StrictModel):
         The cluster and the model if unset.
     output_limit: the `max_tokens` that `upstream_rewrite` sets there, or 0 if it drops it.
     request_usage: ask it for the usage of streams.
-    url: the API's URL, by which `genai-prices` knows the vendor. If unset, the model's maker is assumed.
-    listed_as: the names under which `genai-prices` may list the model; `model` if unset.
+    url: the API's URL, by which `genai-prices` knows the vendor. If unset, the cluster's host.
+    sent_as: the model's names at the API, if `upstream_rewrite` renames it.
+    listed_as: the names under which `genai-prices` may list the model, if those are others again.
     billing: `priced` needs typed or listed prices. With `if_listed`, requests are unpriced if there are none.
         With `unknown`, none are looked up, and budgets apply only once the API has reported a cost.
     fixed_params: the other fields that `upstream_rewrite` sets there and that change the cost, such as
@@ -45,6 +40,7 @@ class PaidUpstream(StrictModel):
     output_limit: Annotated[int, Field(ge=0)] | None = None
     request_usage: bool = True
     url: Annotated[str, Field(max_length=4096)] | None = None
+    sent_as: list[Text] = Field(default_factory=list, max_length=16)
     listed_as: list[Text] = Field(default_factory=list, max_length=16)
     billing: Billing = "priced"
     fixed_params: dict[Text, Any] = Field(default_factory=dict, max_length=128)
@@ -86,8 +82,8 @@ class Options(StrictModel):
         without a `store`. A provider gateway then refuses the backends whose InferenceProvider has a cap.
     allow_background: accept `background: true` at a paid API or a priced server. Such a response
         reports no usage unless it streams, so it is booked at its whole output limit.
-    on_store_failure: while the `store` is down, `local` lets each gateway spend its share of what was left,
-        and `reject` sends no request that is under a limit in USD.
+    on_store_failure: while the `store` is down, `reject` answers paid requests under a limit in USD with 503.
+        `local` lets each gateway spend its share of what was left, on top of what those with the store spend.
     """
 
     file: FilePath | None = None
@@ -105,7 +101,7 @@ class Options(StrictModel):
     priced_only: bool = False
     provider_caps: bool = True
     allow_background: bool = False
-    on_store_failure: Literal["local", "reject"] = "local"
+    on_store_failure: Literal["local", "reject"] = "reject"
 
     @rule
     def _check_file(self) -> None:
@@ -123,91 +119,3 @@ class Options(StrictModel):
 
 def read_budgets(options: Options) -> TenantBudgets:
     return TenantBudgets(options.usd_per_day or {}, options.usd_per_month or {})
-
-
-def read_tariffs(
-    options: Options, clusters: Mapping[str, Cluster] | None = None
-) -> dict[tuple[str, str], Tariff]:
-    """Return each priced upstream's tariff (its prices and spending caps), by cluster and model.
-
-    The entries of the `paid` option have the cluster `ANY_EXTERNAL`. An entry without a `url` gets its vendor
-    from its host in *clusters*. Raises FilterConfigError for an unknown price or account.
-    """
-    budgets = read_budgets(options)
-    tariffs = {}
-    for model, spending in options.paid.items():
-        tariffs[ANY_EXTERNAL, model] = Tariff(
-            ANY_EXTERNAL,
-            Payee(model, ANY_EXTERNAL),
-            spending,
-            _prices(spending, None, [spending.listed_as or model], "priced", ("paid", model)),
-            options.output_limits.get(model),
-            spending.request_usage,
-            account_caps=_account_caps(options, spending, ("paid", model)),
-            budgets=budgets,
-        )
-    for at, each in enumerate(options.upstreams):
-        path = ("upstreams", at, "spending")
-        url = each.url or _url_of((clusters or {}).get(each.cluster))
-        names = [each.spending.listed_as] if each.spending.listed_as else each.listed_as
-        vendor = vendor_id(url)
-        tariff = Tariff(
-            each.cluster,
-            Payee(each.model, each.billed_as or upstream_name(each.cluster, each.model)),
-            each.spending,
-            _prices(each.spending, each.url, names or [each.model], each.billing, path),
-            each.output_limit,
-            each.request_usage,
-            _account_caps(options, each.spending, path),
-            budgets,
-            each.fixed_params,
-            is_known_to_bill=each.billing != "unknown",
-            default_params=each.default_params,
-            vendor=vendor,
-            # Cohere bills search units, and reports no tokens.
-            prices_reranking=vendor != "cohere" or find_listing(url, names or [each.model]) is not None,
-        )
-        if tariff.has_cap and each.spending.needs_listing and not names and is_azure(url):
-            raise FilterConfigError(unknown_deployment(each.model), *path)
-        tariffs[each.cluster, each.model] = tariff
-    _check_paid_deployments(options, tariffs, clusters or {})
-    return tariffs
-
-
-def _check_paid_deployments(
-    options: Options, tariffs: Mapping[tuple[str, str], Tariff], clusters: Mapping[str, Cluster]
-) -> None:
-    """Raise FilterConfigError if a limit would price an Azure deployment by its name in `paid`."""
-    described = {each.cluster for each in options.upstreams}
-    others = [cluster for name, cluster in clusters.items() if name not in described]
-    for model, spending in options.paid.items():
-        is_priced_by_name = spending.needs_listing and spending.listed_as is None
-        is_limited = tariffs[ANY_EXTERNAL, model].has_cap
-        if is_priced_by_name and is_limited and any(is_azure(_url_of(cluster)) for cluster in others):
-            why = (
-                "may be an Azure deployment, whose name may be another model's. A limit needs its price: add "
-                f"`listed_as: {model}`, with the name of the deployed model if that is not {model}"
-            )
-            raise FilterConfigError(why, "paid", model)
-
-
-def _url_of(cluster: Cluster | None) -> str | None:
-    return None if cluster is None or cluster.tls is None else f"https://{cluster.authority}/"
-
-
-def _prices(spending: Spending, url: str | None, names: list[str], billing: Billing, path: Path) -> PriceList:
-    try:
-        return find_prices(spending, url, names, billing)
-    except UnknownPrice as unknown:
-        advice = "set input_price and output_price in spending, in USD per million tokens, or 0 if it is free"
-        raise FilterConfigError(f"{unknown}: {advice}", *path) from None
-
-
-def _account_caps(options: Options, spending: Spending, path: Path) -> Caps:
-    name = spending.account
-    if name is None:
-        return Caps()
-    if name not in options.accounts:
-        why = f"accounts has no {name!r}{did_you_mean(name, options.accounts)}"
-        raise FilterConfigError(why, *path, "account")
-    return options.accounts[name]

@@ -58,6 +58,9 @@ class RecentPrompts:
         if len(self._prompts) > _MAX_TENANTS:
             self._prompts.popitem(last=False)
 
+    def has_any(self, tenant: str, payee: Payee) -> bool:
+        return (tenant, payee) in self._prompts
+
     def cached_share(self, tenant: str, payee: Payee, blocks: Blocks, sent_at: float) -> float:
         """Estimate the share of a prompt, from 0 to 1, that the upstream had cached when it was sent."""
         longest = 0

@@ -1,1 +1,1 @@
-"""Prices: each upstream's price list and tariff, and which routes are free."""
+"""Prices: each upstream's price list and tariff, and the price book that chooses among them."""

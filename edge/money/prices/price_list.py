@@ -6,7 +6,6 @@ of a millisecond, so reservations and running requests use the plain rates of `P
 A missing price is never taken for 0. A `Cost` says whether it covers all that was used.
 """
 
-from collections.abc import Sequence
 from copy import copy
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -14,12 +13,12 @@ from decimal import Decimal
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from edge.config.spending import Billing, Price, Spending
-from edge.config.vendors import Listing, find_listing, find_vendor
+from edge.config.spending import Price
+from edge.config.vendors import Listing
 from edge.money.prices.units import TOOL_CALLS, Tier, Units
 
 if TYPE_CHECKING:
-    from genai_prices.types import ModelPrice, TieredPrices
+    from genai_prices.types import ModelPrice
 
 TEXT_UNITS: Final = {
     "input": "input_tokens",
@@ -30,15 +29,12 @@ TEXT_UNITS: Final = {
 }
 """The `genai-prices` unit name for each price that an operator can configure."""
 
-SPECIAL_TIERS: Final = frozenset(("flex", "priority", "fast", "ultrafast"))
-"""The API service tiers, as in `service_tier: flex`, that are not billed at a model's standard prices."""
+SPECIAL_TIERS: Final = frozenset(("flex", "priority", "fast", "ultrafast", "us"))
+"""The values, as in `service_tier: flex` or `inference_geo: us`, that have other than standard prices."""
 
+_KEYS: Final = {name: unit.replace("_tokens", "_mtok") for name, unit in TEXT_UNITS.items()}
 _BASE_UNITS: Final = ("input_tokens", "output_tokens", "input_characters", "audio_seconds")
 _MAX_CACHED_RATES: Final = 64
-
-
-class UnknownPrice(Exception):
-    """No price is published for a model, for the reason in the message."""
 
 
 class Cost(NamedTuple):
@@ -59,10 +55,12 @@ class Rates(NamedTuple):
     Attributes:
         text: The prices of text tokens.
         per_unit: The USD for one of each unit that has a price.
+        table: The same under the keys of `genai-prices`; empty without published prices.
     """
 
     text: Price
     per_unit: dict[str, float]
+    table: dict[str, Decimal]
 
 
 @dataclass(frozen=True)
@@ -70,9 +68,8 @@ class PriceList:
     """The prices of one model at one upstream. They are unknown if none are configured or published.
 
     Attributes:
-        typed: The prices in the configuration, under the names of `Price`. They override published prices in
-            every service tier.
-        listing: The published prices; None if there are none, or if input and output prices are configured.
+        typed: The prices in the configuration, under the names of `Price`. Each replaces one standard rate.
+        listing: The published prices; None if there are none.
     """
 
     typed: dict[str, float]
@@ -110,7 +107,7 @@ class PriceList:
             # The package refuses to infer the overlap of two units, so each one that has a price is stated.
             counts = {unit: units.get(unit, 0) for unit in rates.per_unit if unit != "requests"}
             try:
-                return Cost(self._published_usd(self.listing, counts, tier, wall), is_complete)
+                return Cost(_published_usd(self.listing, rates, counts), is_complete)
             except ValueError:  # the counts contradict each other, so only the totals can be priced
                 is_complete = False
         tokens = [int(units.get(unit, 0)) for unit in TEXT_UNITS.values()]
@@ -209,68 +206,60 @@ class PriceList:
                 tiers.update(variant.when.items())
         return tiers
 
-    def _published_usd(self, listing: Listing, counts: Units, tier: Tier, wall: float) -> float:
-        """Compute the USD for *counts* with the `genai-prices` package. Raises ValueError."""
-        from genai_prices import Usage
-
-        model = copy(listing.info)
-        model.prices = self._price_table(listing, tier, wall)
-        return float(model.calc_price(Usage(**counts), listing.provider).total_price)
-
-    def _price_table(self, listing: Listing, tier: Tier, wall: float) -> ModelPrice:
-        """Return the published prices, overridden by the configured ones."""
-        from genai_prices.types import ModelPrice
-
-        context = dict(self._listed_tiers.intersection(tier.items()))
-        published = listing.info.get_prices(datetime.fromtimestamp(wall, UTC), context)
-        if not self.typed:
-            return published
-        table = dict(vars(published))
-        for name, usd in self.typed.items():
-            table[TEXT_UNITS[name].replace("_tokens", "_mtok")] = Decimal(str(usd))
-        if "long_cache_write" in self.typed:  # the package wants a price for the unit that includes it
-            table.setdefault("cache_write_mtok", table.get("input_mtok"))
-        return ModelPrice(**table)
-
     def _look_up_rates(self, prompt_tokens: int, wall: float, tier: Tier) -> Rates:
-        per_unit = {TEXT_UNITS[name]: usd / 1e6 for name, usd in self.typed.items()}
-        if self.listing is not None:
-            from genai_prices.data_units import unit_data
+        if self.listing is None:
+            per_unit = {TEXT_UNITS[name]: usd / 1e6 for name, usd in self.typed.items()}
+            return Rates(Price(**{"input": 0.0} | self.typed), per_unit, {})
+        from genai_prices.data_units import unit_data
 
-            table = vars(self._price_table(self.listing, tier, wall))
-            for unit, definition in unit_data.items():
-                rate = table.get(definition.get("price_key", unit))
-                if rate is not None:
-                    per_unit[unit] = _rate_for(rate, prompt_tokens) / definition["per"]
-        text = {name: per_unit[unit] * 1e6 for name, unit in TEXT_UNITS.items() if unit in per_unit}
-        return Rates(Price(**{"input": 0.0} | text | self.typed), per_unit)
-
-
-def find_prices(
-    spending: Spending, url: str | None, names: Sequence[str], billing: Billing = "priced"
-) -> PriceList:
-    """Return a model's price list: the prices in *spending*, completed by those in `genai-prices`.
-
-    The model is looked up under *names*, at the vendor that *url* belongs to. Raises UnknownPrice if no input
-    price is found although *billing* is `priced` or other prices are configured.
-    """
-    typed = spending.typed_prices
-    if "input" in typed and "output" in typed:
-        return PriceList(typed)
-    listing = None if billing == "unknown" else find_listing(url, names)
-    if listing is None and "input" not in typed and (billing == "priced" or typed):
-        vendor = find_vendor(url)
-        where = "" if vendor is None else f" at {vendor.id}"
-        raise UnknownPrice(f"genai-prices has no price for {names[0]!r}{where}")
-    return PriceList(typed, listing)
+        when, context = datetime.fromtimestamp(wall, UTC), dict(self._listed_tiers.intersection(tier.items()))
+        table = _rates_for(self.listing.info.get_prices(when, context), prompt_tokens)
+        _apply_typed(self.typed, table, _rates_for(self.listing.info.get_prices(when, {}), 0))
+        per_unit = {}
+        for unit, definition in unit_data.items():
+            rate = table.get(definition.get("price_key", unit))
+            if rate is not None:
+                per_unit[unit] = float(rate) / definition["per"]
+        text = {name: float(table[key]) for name, key in _KEYS.items() if key in table}
+        return Rates(Price(**{"input": 0.0} | text), per_unit, table)
 
 
-def _rate_for(rate: Decimal | TieredPrices, prompt_tokens: int) -> float:
-    """Return the price from *rate* that applies to a prompt of *prompt_tokens* tokens.
+def _apply_typed(typed: dict[str, float], table: dict[str, Decimal], standard: dict[str, Decimal]) -> None:
+    """Put the *typed* prices into *table*, the listed rates of one service tier and one length of prompt."""
+    listed_input = table.get("input_mtok")
+    for name, usd in typed.items():
+        key, rate = _KEYS[name], Decimal(str(usd))
+        # A typed price names the standard rate, so a dearer tier stays dearer and a cheaper one cheaper.
+        if rate and key in table and table[key] != standard.get(key, table[key]):
+            rate = max(rate, table[key]) if table[key] > standard[key] else min(rate, table[key])
+        table[key] = rate
+    if "input" in typed and listed_input:
+        # After a discount, a cache must not cost more than the input, apart from its premium for writing.
+        for name in ("cache_read", "cache_write", "long_cache_write"):
+            key = _KEYS[name]
+            if key in table and name not in typed:
+                table[key] = min(table[key], table["input_mtok"] * max(Decimal(1), table[key] / listed_input))
+    if "long_cache_write" in typed:  # the package wants a price for the unit that includes it
+        table.setdefault("cache_write_mtok", table.get("input_mtok", Decimal()))
 
-    If the price has steps by prompt length, the last step that the prompt exceeds applies to all its tokens.
-    """
-    if isinstance(rate, Decimal):
-        return float(rate)
-    reached = [step.price for step in rate.tiers if prompt_tokens > step.start]
-    return float(reached[-1] if reached else rate.base)
+
+def _rates_for(prices: ModelPrice, prompt_tokens: int) -> dict[str, Decimal]:
+    """Return the rates for a prompt of this length. The last step that it exceeds applies to all tokens."""
+    table = {}
+    for key, rate in vars(prices).items():
+        if isinstance(rate, Decimal):
+            table[key] = rate
+        elif rate is not None:
+            reached = [step.price for step in rate.tiers if prompt_tokens > step.start]
+            table[key] = reached[-1] if reached else rate.base
+    return table
+
+
+def _published_usd(listing: Listing, rates: Rates, counts: Units) -> float:
+    """Compute the USD for *counts* with the `genai-prices` package. Raises ValueError."""
+    from genai_prices import Usage
+    from genai_prices.types import ModelPrice
+
+    model = copy(listing.info)
+    model.prices = ModelPrice(**rates.table)
+    return float(model.calc_price(Usage(**counts), listing.provider).total_price)

@@ -4,8 +4,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple
 
+from edge.config.problems import Path
 from edge.config.spending import Caps, Spending, limits_anyone
 from edge.money.prices.price_list import PriceList
+from grid.contract.names import limited_name
 
 ANY_EXTERNAL: Final = ""
 """The cluster or `billed_as` value that stands for all of a model's external candidates."""
@@ -49,6 +51,10 @@ class Payer:
     kind: Literal["tenant", "account"]
     name: str
 
+    def __post_init__(self) -> None:
+        if self.kind == "tenant":
+            object.__setattr__(self, "name", limited_name(self.name))
+
 
 type Scope = Payee | Payer
 """The upstream, tenant or account whose spend a cap limits."""
@@ -73,6 +79,7 @@ class TenantBudgets:
 
     def of(self, tenant: str) -> Caps:
         """Return the daily and monthly budget of *tenant*."""
+        tenant = limited_name(tenant)
         return Caps(
             usd_per_day=self.per_day.get(tenant, self.per_day.get("default")),
             usd_per_month=self.per_month.get(tenant, self.per_month.get("default")),
@@ -96,7 +103,9 @@ class Tariff:
         is_known_to_bill: True if the upstream is known to charge; False for a server that may be self-hosted.
         default_params: The fields that change the cost, and that a request gets unless it has its own.
         vendor: The ID in `genai-prices` of the vendor at the upstream's URL; empty if it is unknown.
-        prices_reranking: False if the vendor bills reranking in units that the prices cannot express.
+        names: The model's names at the vendor.
+        url: The API's URL, if the configuration states it.
+        source: Where the configuration has these prices, for messages.
     """
 
     cluster: str
@@ -111,7 +120,19 @@ class Tariff:
     is_known_to_bill: bool = True
     default_params: Mapping[str, object] = field(default_factory=dict)
     vendor: str = ""
-    prices_reranking: bool = True
+    names: tuple[str, ...] = ()
+    url: str = ""
+    source: Path = field(default=(), compare=False)
+
+    @property
+    def prices_reranking(self) -> bool:
+        """False at Cohere without a listed price: it bills search units, and reports no tokens."""
+        return self.vendor != "cohere" or self.prices.listing is not None
+
+    @property
+    def caches_stopped_prompts(self) -> bool:
+        """Whether the prompt of a cancelled stream may be billed at the cache rate."""
+        return self.vendor != "openrouter" or any("gemini" in name for name in self.names)
 
     @property
     def account(self) -> str:

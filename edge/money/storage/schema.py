@@ -123,6 +123,9 @@ def create(database: sqlite3.Connection) -> None:
         _add_tables(database)
     if not has_table(database, migration.MARK):
         migration.migrate(database)
+    for table, name in (("usage", "tenant"), ("shares", "name")):  # to find the spellings of an email address
+        index = f"{table}_spellings ON {table} (lower({name})) WHERE {name} != lower({name})"
+        database.execute(f"CREATE INDEX IF NOT EXISTS {index}")
 
 
 def _add_tables(database: sqlite3.Connection) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from edge.money.storage.connection import UsageFileError, is_writable, reading, writing
+from edge.money.storage.schema import has_table
 
 if TYPE_CHECKING:
     import sqlite3
@@ -20,13 +21,12 @@ __all__ = [
     "LAST_DAY",
     "ROUNDING_USD",
     "Amounts",
-    "Spent",
     "UsageFileError",
     "UsageKey",
     "add_rows",
     "is_writable",
     "months_in",
-    "read_spent",
+    "read_cost_reporters",
     "read_totals",
     "totals_in",
     "writing",
@@ -76,7 +76,9 @@ _columns: Final = attrgetter(
     "estimated_tokens", "usd",
 )  # fmt: skip
 _MONTHS: Final = "SELECT DISTINCT substr(day, 1, 7) FROM usage WHERE day BETWEEN ? AND ?"
-_SPENT: Final = "SELECT day, model, sum(usd) FROM usage WHERE day >= ? AND usd > 0 GROUP BY day, model"
+_COST_REPORTERS: Final = (
+    "SELECT DISTINCT model, billed_as FROM charges WHERE day >= ? AND basis = 'cost' AND usd > 0"
+)
 
 
 class UsageKey(NamedTuple):
@@ -136,10 +138,6 @@ class Amounts:
         self.unpriced_requests += sign * other.unpriced_requests
 
 
-type Spent = dict[tuple[str, str], float]
-"""USD by day and model."""
-
-
 def add_rows(database: sqlite3.Connection, rows: Mapping[UsageKey, Amounts]) -> None:
     """Add *rows* to the totals, within the caller's transaction."""
     database.executemany(_ADD, [(*usage_key, *_columns(amounts)) for usage_key, amounts in rows.items()])
@@ -192,8 +190,9 @@ def months_in(databases: Iterable[sqlite3.Connection], since: str, until: str) -
     return [(max(since, f"{month}-01"), min(until, f"{month}-31")) for month in sorted(months)]
 
 
-def read_spent(file: Path, since: str) -> Spent:
-    """Return the USD by day and model, from the date *since* on."""
+def read_cost_reporters(file: Path, since: str) -> list[tuple[str, str]]:
+    """Return the model and `billed_as` of each upstream that has reported a cost *since* that day."""
     with reading(file) as database:
-        rows = [] if database is None else database.execute(_SPENT, (since,)).fetchall()
-    return {(day, model): usd for day, model, usd in rows}
+        if database is None or not has_table(database, "charges"):
+            return []
+        return database.execute(_COST_REPORTERS, (since,)).fetchall()

@@ -10,7 +10,8 @@ from edge.money.tokens.usage_fields import Event
 # Members that hold messages or their parts. In any other, such as a tool's schema, everything is text.
 _PARTS: Final = frozenset((
     "audio", "choices", "content", "function", "function_call", "input", "message", "messages", "output",
-    "outputs", "prompt", "reasoning_details", "source", "summary", "system", "tool_calls", "variables",
+    "outputs", "prompt", "reasoning_details", "source", "summary", "system", "thinking", "tool_calls",
+    "variables",
 ))  # fmt: skip
 _MEDIA: Final = frozenset((
     "audio_url", "data", "encrypted_content", "file", "file_data", "file_url", "image", "image_embeds",

@@ -87,6 +87,7 @@ class UsageReader(BodyObserver):
         self.cache_read = self.cache_write = 0
         self.long_cache_write = 0
         self.reported_usd: float | None = None
+        self.streams = False
         self.is_priced_upstream = False
         self.is_free_upstream = False
         self.is_known_vendor = False

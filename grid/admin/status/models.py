@@ -12,7 +12,7 @@ from grid.contract.overlay import Admission
 from grid.crd.gateway_report import MAX_FAILURES, CandidateOutcome
 
 _UNTRIED = "untried"
-_EXCLUDED = Verdict("excluded", "an access policy, residency or externalEgress keeps this site from using it")
+_EXCLUDED = Verdict("excluded", "ruled out by an access policy, an edge's cap, residency or externalEgress")
 _MEANINGS = {
     "status 401": "the server refuses the provider's key: set or correct its `auth`",
     "status 404": "the server may have no model of this name",

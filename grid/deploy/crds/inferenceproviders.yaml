@@ -99,37 +99,41 @@ spec:
                     prices:
                       description: Its prices, in place of those in `spending`.
                       type: object
-                      required:
-                      - inputPrice
-                      - outputPrice
                       properties:
                         inputPrice:
-                          description: USD per million prompt tokens.
+                          description: The price of prompt tokens.
                           type: number
                           minimum: 0
                           maximum: 1000000.0
+                          nullable: true
                         outputPrice:
-                          description: USD per million generated tokens.
+                          description: The price of generated tokens.
                           type: number
                           minimum: 0
                           maximum: 1000000.0
+                          nullable: true
                         cacheReadPrice:
-                          description: USD per million prompt tokens read from a cache; inputPrice if unset.
+                          description: The price of cache reads.
                           type: number
                           minimum: 0
                           maximum: 1000000.0
                           nullable: true
                         cacheWritePrice:
-                          description: USD per million prompt tokens written to a cache; inputPrice if unset.
+                          description: The price of cache writes.
                           type: number
                           minimum: 0
                           maximum: 1000000.0
                           nullable: true
                         longCacheWritePrice:
-                          description: The same for a cache that lasts an hour or more; cacheWritePrice if unset.
+                          description: The same for an hour or more.
                           type: number
                           minimum: 0
                           maximum: 1000000.0
+                          nullable: true
+                        listedAs:
+                          description: The model's name in genai-prices.
+                          type: string
+                          maxLength: 256
                           nullable: true
                       nullable: true
               modelDiscovery:
@@ -313,49 +317,57 @@ spec:
                   gateway enforces. A cap covers all its models and all edges together. Days and months begin at
                   00:00 UTC.
                 type: object
-                required:
-                - inputPrice
-                - outputPrice
                 properties:
                   inputPrice:
-                    description: USD per million prompt tokens.
+                    description: The price of prompt tokens.
                     type: number
                     minimum: 0
                     maximum: 1000000.0
+                    nullable: true
                   outputPrice:
-                    description: USD per million generated tokens.
+                    description: The price of generated tokens.
                     type: number
                     minimum: 0
                     maximum: 1000000.0
+                    nullable: true
                   cacheReadPrice:
-                    description: USD per million prompt tokens read from a cache; inputPrice if unset.
+                    description: The price of cache reads.
                     type: number
                     minimum: 0
                     maximum: 1000000.0
                     nullable: true
                   cacheWritePrice:
-                    description: USD per million prompt tokens written to a cache; inputPrice if unset.
+                    description: The price of cache writes.
                     type: number
                     minimum: 0
                     maximum: 1000000.0
                     nullable: true
                   longCacheWritePrice:
-                    description: The same for a cache that lasts an hour or more; cacheWritePrice if unset.
+                    description: The same for an hour or more.
                     type: number
                     minimum: 0
                     maximum: 1000000.0
                     nullable: true
+                  listedAs:
+                    description: The model's name in genai-prices.
+                    type: string
+                    maxLength: 256
+                    nullable: true
                   usdPerDay:
-                    description: The most to spend in a day; unlimited if unset.
+                    description: The most to spend in a day.
                     type: number
                     minimum: 0
                     maximum: 1000000000.0
                     nullable: true
                   usdPerMonth:
-                    description: The most to spend in a calendar month; unlimited if unset.
+                    description: The most to spend in a calendar month.
                     type: number
                     minimum: 0
                     maximum: 1000000000.0
+                    nullable: true
+                  unlimited:
+                    description: Says that a paid API has no cap on purpose.
+                    type: boolean
                     nullable: true
                   readAfterHangUp:
                     description: Whether gateways read a stream to its end after its client has left. If unset,
@@ -657,6 +669,13 @@ spec:
                       description: The name that requests use.
                       type: string
                 nullable: true
+            x-kubernetes-validations:
+            - rule: '!has(self.spending) || has(self.spending.usdPerDay) || has(self.spending.usdPerMonth) || self.spending.?unlimited.orValue(false)
+                || self.backendKind in [''local'', ''remote''] || self.spending.?inputPrice.orValue(1.0) + self.spending.?outputPrice.orValue(1.0)
+                == 0.0 || oldSelf.hasValue() && !(!has(oldSelf.value().spending) || has(oldSelf.value().spending.usdPerDay)
+                || has(oldSelf.value().spending.usdPerMonth) || oldSelf.value().spending.?unlimited.orValue(false))'
+              message: 'a paid API''s spending needs an amount in usdPerDay or usdPerMonth, or `unlimited: true`'
+              optionalOldSelf: true
           status:
             description: Observed state of an InferenceProvider.
             type: object

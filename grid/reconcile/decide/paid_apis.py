@@ -4,12 +4,13 @@ A cap binds only the gateway that counts it. `spending` is counted by the provid
 goes through. A cap in an edge's own configuration is not, so no other site may use that API.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import UNSET
 
 from grid.contract.spending import LOWEST_PRICE, OTHER_MODELS, Prices
 from grid.contract.status import EdgeCap
+from grid.contract.vendor_urls import vendor_id
 from grid.crd.network import GridNetwork
 from grid.crd.provider import InferenceProvider, ModelPrices
 from grid.mesh.model import ProviderCapacity
@@ -21,16 +22,21 @@ SHARED = "Shared"
 
 
 def declared_prices(provider: InferenceProvider) -> tuple[Prices, ...]:
-    """Return the prices in a provider's `spending`, and those of its models."""
-    stated = [
-        (OTHER_MODELS, provider.spec.spending),
-        *((each.name, each.prices) for each in provider.spec.models),
-    ]
-    return tuple(
-        Prices(model, *(getattr(prices, name) for name in ModelPrices.model_fields))
-        for model, prices in stated
-        if prices is not None
-    )
+    """Return the prices of a provider's models, and those in `spending` for the others."""
+    spec = provider.spec
+    if spec.spending is None:
+        return ()
+    vendor = vendor_id(spec.endpoint)
+    # One price cannot be right for several models of a vendor, unless it says that all are free.
+    has_several = len(spec.models) > 1 or spec.model_discovery is not None
+    is_free = spec.spending.input_price == spec.spending.output_price == 0
+    found = []
+    for model, stated in ((OTHER_MODELS, spec.spending), *((each.name, each.prices) for each in spec.models)):
+        if stated is not None:
+            prefers_listing = bool(vendor) and has_several and not is_free and stated is spec.spending
+            typed = stated.model_dump(include=set(ModelPrices.model_fields), by_alias=False)
+            found.append(Prices(model, **typed, vendor=vendor, prefers_listing=prefers_listing))
+    return tuple(found)
 
 
 def spending_error(provider: InferenceProvider, network: GridNetwork) -> SettingsError | None:
@@ -39,16 +45,19 @@ def spending_error(provider: InferenceProvider, network: GridNetwork) -> Setting
     if spending is None:
         if any(model.prices for model in provider.spec.models):
             return SettingsError(
-                "SpendingInvalid", "models[].prices needs spending, with the other models' prices"
+                "SpendingInvalid", "models[].prices needs spending, with a cap or `unlimited`"
             )
         return None
     if spending.has_cap and network.spec.provider_gateway is None:
         why = "only a provider gateway enforces the cap in spending: set providerGateway in the GridNetwork"
         return SettingsError("SpendingInvalid", why)
+    if not any(each.can_be_priced for each in declared_prices(provider)):
+        why = "the endpoint is no known vendor's, so spending needs inputPrice and outputPrice, or listedAs"
+        return SettingsError("SpendingInvalid", why)
     for prices in declared_prices(provider):
         for name, field in ModelPrices.model_fields.items():
             usd = getattr(prices, name)
-            if usd and usd < LOWEST_PRICE:
+            if isinstance(usd, float) and 0 < usd < LOWEST_PRICE:
                 line = f"{field.alias or name}: {usd * 1e6:g}"
                 why = f"a price looks like one per token; it is in USD per million tokens, so write `{line}`"
                 return SettingsError("SpendingInvalid", why)
@@ -65,23 +74,32 @@ def why_not_shared(
     if not capacity.external or provider.spec.spending is not None:
         return ""
     reports = list(_caps_at(capacity.site, network, observed))
-    for caps in reports:
-        for cap in caps or ():
-            if cap.model in capacity.models and cap.cluster in (
-                "",
-                capacity.cluster,
-                capacity.former_cluster,
-            ):
-                return (
-                    f"offered only to {capacity.site}, whose edge caps {cap.model} for itself. To share it "
-                    f"under one cap, add `spending: {cap.spending}` to the InferenceProvider "
-                    f"{capacity.provider}. That cap counts from 0, so after its first request, carry over "
-                    f"this month's spend with `praxis-edge reprice TODAY {cap.model} --usd TOTAL` at the "
-                    "provider gateway"
-                )
+    caps = [cap for report in reports for cap in report or ()]
+    clusters = (capacity.cluster, capacity.former_cluster)
+    if why := cap_at_edge(provider, capacity.site, capacity.models, clusters, caps):
+        return why
     if None not in reports or provider.status is None:
         return ""
     return next((each.message for each in provider.status.conditions if each.type == SHARED), "")
+
+
+def cap_at_edge(
+    provider: InferenceProvider,
+    site: str,
+    models: Sequence[str],
+    clusters: tuple[str, str],
+    caps: Iterable[EdgeCap],
+) -> str:
+    """Return how to share the provider if one of an edge's *caps* covers it, or else ""."""
+    for cap in caps:
+        if cap.model in models and cap.cluster in ("", *clusters):
+            return (
+                f"offered only to {site}, whose edge caps {cap.model} for itself. To share it under one cap, "
+                f"add `spending: {cap.spending}` to the InferenceProvider {provider.metadata.name}. That cap "
+                "counts from 0, so after its first request, carry over this month's spend with "
+                f"`praxis-edge reprice TODAY {cap.model} --usd TOTAL` at the provider gateway"
+            )
+    return ""
 
 
 def _caps_at(

@@ -44,7 +44,7 @@
 {{- range $name, $provider := .Values.inferenceProviders }}
 {{- range $cap, $usd := pick (($provider).spending | default dict) "usdPerDay" "usdPerMonth" }}
 {{- if kindIs "invalid" $usd }}
-{{- fail (printf "inferenceProviders.%s.spending.%s is empty or null: write `%s: 100`, or remove the line for no limit" $name $cap $cap) }}
+{{- fail (printf "inferenceProviders.%s.spending.%s is empty or null: write `%s: 100`, or replace the line with `unlimited: true`" $name $cap $cap) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -8,6 +8,9 @@ from edge.config.expand import LoadContext
 from edge.config.short_billing import billed_models, unknown_prices
 from edge.config.short_form import ShortForm
 from edge.config.short_upstreams import find_upstreams
+from edge.filters.secret_reader import FilterConfigError
+from edge.filters.usage.options import Options
+from edge.filters.usage.tariffs import read_price_book
 
 OPENAI = {"url": "https://api.openai.com", "api_key_env": "KEY"}
 RELAY = OPENAI | {"url": "https://relay.example.com"}
@@ -40,7 +43,14 @@ def read(server, role="servers", **settings):
     model = {"name": "gpt-4.1", "servers": [OWN]} | {role: [server] if role == "servers" else server}
     short = short_form([model], **settings)
     (entry,) = entries_of(short) or [{}]
-    return entry, [text for _, text in unknown_prices(short)]
+    errors = [text for _, text in unknown_prices(short)]
+    limits = {name: value for name, value in settings.items() if name in Options.model_fields}
+    usage = {"file": "/usage.db", "upstreams": [entry] if entry else [], **limits}
+    try:
+        read_price_book(Options.model_validate(usage, context=LoadContext({}, Path("/"))), {}, ())
+    except FilterConfigError as error:
+        errors.append(error.why)
+    return entry, errors
 
 
 FREE_LINE = "`spending: {input_price: 0, output_price: 0}`"
@@ -74,9 +84,9 @@ def test_who_bills(role, server, without_budget, with_budget):
         ("servers", RELAY | OWN_CA, FREE_LINE),
         ("servers", PLAIN_RELAY, FREE_LINE),
         ("fallback", {"url": "http://127.0.0.1:2"}, FREE_LINE),
-        ("servers", AZURE_V1, "`spending: {listed_as: gpt-4.1}`"),
-        ("servers", AZURE_V1 | {"spending": {"input_price": 1}}, "`spending: {listed_as: gpt-4.1}`"),
-        ("fallback", azure("2024-10-21"), "`spending: {listed_as: gpt-4o}`"),
+        ("servers", AZURE_V1, "`listed_as: gpt-4.1`"),
+        ("servers", AZURE_V1 | {"spending": {"input_price": 1}}, "`listed_as: gpt-4.1`"),
+        ("fallback", azure("2024-10-21"), "`listed_as: gpt-4o`"),
     ],
 )
 def test_a_budget_needs_no_guess(role, server, line):
@@ -97,14 +107,14 @@ def test_a_budget_needs_no_guess(role, server, line):
 )
 def test_azure_has_addresses_that_the_price_list_lacks(host, is_azure):
     server = OPENAI | {"url": f"https://{host}/openai/v1", "spending": {"usd_per_day": 5}}
-    assert bool(read(server)[1]) == is_azure
+    assert any("Azure" in error for error in read(server)[1]) == is_azure
 
 
 def test_a_cap_at_azure_needs_the_deployed_model():
     assert read(AZURE_V1 | {"spending": {"usd_per_day": 5}})[1]
     assert read(AZURE_V1 | {"spending": {"account": "a"}}, accounts={"a": {"usd_per_day": 5}})[1]
     entry, errors = read(azure("2024-10-21") | {"spending": {"usd_per_day": 5, "listed_as": "gpt-5"}})
-    assert (entry["listed_as"], errors) == (["gpt-5"], [])
+    assert (entry["spending"]["listed_as"], errors) == ("gpt-5", [])
 
 
 @pytest.mark.parametrize(
@@ -129,13 +139,6 @@ def test_a_cap_at_azure_needs_the_deployed_model():
 def test_who_is_asked_for_the_usage_of_streams(server, without_budget, with_budget):
     assert read(server)[0].get("request_usage", True) is without_budget
     assert read(server, usd_per_day=5)[0].get("request_usage", True) is with_budget
-
-
-@pytest.mark.parametrize("spending", [{"input_price": 1}, {"output_price": 2}, PRICES["spending"]])
-def test_prices_are_looked_up_unless_both_are_typed(spending):
-    entry, _ = read(OPENAI | {"spending": spending})
-    assert entry["spending"] == spending
-    assert entry.get("listed_as") == (None if len(spending) == 2 else ["gpt-4.1"])
 
 
 @pytest.mark.parametrize("key", [{"api_key_env": "TEAM"}, {"api_key_file": "secrets/TEAM"}])

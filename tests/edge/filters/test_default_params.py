@@ -39,3 +39,13 @@ async def test_the_short_form_sends_a_default_and_reserves_by_it(tmp_path):
         asks = [office.later("work 4") for _ in range(3)]  # one at a time, the third would time out
         assert [(await each).status for each in asks] == [200] * 3
     assert json.loads(server.backend.received[0].body)["max_tokens"] == 100
+
+
+@pytest.mark.parametrize("kind", ["set", "default"])
+@pytest.mark.parametrize(
+    ("path", "given", "name"),
+    [(CHAT, {}, "max_completion_tokens"), (CHAT, {"max_completion_tokens": 100}, "max_completion_tokens"), (CHAT, LIMIT, "max_tokens"), ("completions", {}, "max_tokens")],
+)  # fmt: skip
+def test_openai_gets_the_older_name_of_the_limit_only_from_the_client(kind, path, given, name):
+    request = exchanges.request(b"POST", f"/v1/{path}".encode(), None, json.dumps(given).encode())
+    assert json.loads(with_params(request, Params(**{kind: LIMIT}), is_openai=True)) == {name: 100}

@@ -5,9 +5,12 @@ from functools import cache
 
 from edge.config.spending import Spending
 from edge.filters.metering.meter import TokenMeter
-from edge.money.prices.price_list import PriceList, find_prices
+from edge.filters.usage.options import PaidUpstream
+from edge.filters.usage.tariffs import find_prices
+from edge.money.prices.price_list import PriceList
 from edge.money.prices.tariffs import Payee, Tariff
 from edge.wire.faults import End, RemoteFault
+from grid.contract.vendor_urls import vendor_id
 from tests.edge.kit import exchanges
 
 WALL = 1_798_761_600  # 2027-01-01
@@ -19,8 +22,9 @@ DEFAULT_OUTPUT = 256
 
 
 @cache
-def listed(model, url=None, **typed):
-    return find_prices(Spending(**typed), url, [model])
+def listed(model, url=None, billing="priced", **typed):
+    entry = PaidUpstream(cluster="api", model=model, spending=Spending(**typed), url=url, billing=billing)
+    return find_prices(entry, vendor_id(url or ""))
 
 
 def encoded(answer):

@@ -30,7 +30,7 @@ class Gateway:
         entry = {"cluster": "east", "model": "chat", "spending": spending, **(upstream or {})}
         self.usage = self.harness.build(Usage, **{"file": str(self._file), "upstreams": [entry], **options})
         self.journal = self.usage.journal
-        self.journal.tariffs = list(self.usage.tariffs.values())
+        self.journal.tariffs = self.usage.book.all_tariffs()
         self.switch_to(chain_of(*before, self.usage))
 
     def switch_to(self, chain):

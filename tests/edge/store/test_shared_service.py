@@ -13,6 +13,7 @@ import yaml
 from edge.admin.secret_check import find_missing_secrets
 from edge.config.problems import ConfigRejected
 from edge.filters.grid_route.response_owners import record_of
+from edge.filters.usage.filter import Usage
 from edge.keys.key_store import create_key, list_keys, revoke_keys
 from edge.main import main
 from edge.money.periods import day_of
@@ -77,7 +78,8 @@ class Service(AsyncExitStack):
 
 
 @pytest.fixture
-async def service(tmp_path):
+async def service(tmp_path, monkeypatch):
+    monkeypatch.setattr("edge.filters.usage.journal._STORE_WAIT_S", 0)
     async with Service(tmp_path) as made:
         made.api = await made.enter_async_context(backend(made.answer))
         yield made
@@ -235,7 +237,7 @@ async def test_a_revoked_key_does_not_return_through_the_configuration(service, 
 
 
 async def test_a_quotas_reject_does_not_refuse_tenants_outside_that_quota(service, tmp_path, capfd):
-    async with service.gateway("a", tokens_per_day={"default": None, "other": 5}):
+    async with service.gateway("a", tokens_per_day={"default": None, "other": 5}, usd_per_month=None):
         pass
     await asyncio.to_thread(main, ["--expand", "-c", str(tmp_path / "a/praxis.yaml")])
     config = yaml.safe_load(capfd.readouterr().out)
@@ -329,7 +331,9 @@ async def test_a_usage_file_that_is_deleted_under_its_gateway_takes_no_spend_alo
     assert stored_usd(service.store) == 3
 
 
-@pytest.mark.parametrize(("policy", "statuses"), [("local", [200, 429]), ("reject", [503, 503])])
+@pytest.mark.parametrize(
+    ("policy", "statuses"), [("local", [200, 429]), ("reject", [503, 503]), (None, [503, 503])]
+)
 async def test_a_restart_during_an_outage_follows_on_store_failure(service, policy, statuses):
     for name in "ab":
         async with service.gateway(name) as gateway:
@@ -337,6 +341,18 @@ async def test_a_restart_during_an_outage_follows_on_store_failure(service, poli
     service.store.kill()
     (gateway,) = await service.start("b", usd_per_month=3, on_store_failure=policy)
     assert await gateway.statuses(2) == statuses
+
+
+async def test_a_request_outwaits_a_restart_of_the_store(service, monkeypatch):
+    monkeypatch.setattr("edge.filters.usage.journal._STORE_WAIT_S", 600)
+    (gateway,) = await service.start("a", usd_per_month=2)
+    assert await gateway.statuses(1) == [200]
+    service.store.kill()
+    waiting = asyncio.ensure_future(gateway.statuses(2))
+    (usage,) = gateway.edge.server.config.filters(Usage)
+    await soon(lambda: usage.journal.has_waiting, "the request waits")
+    service.store.start()
+    assert await waiting == [200, 429]
 
 
 async def test_nothing_old_brings_a_revoked_key_back(service, tmp_path):
@@ -354,7 +370,7 @@ async def test_nothing_old_brings_a_revoked_key_back(service, tmp_path):
 
 
 async def test_a_revocation_without_the_store_fails_and_arrives_later(service, capsys):
-    _, other = await service.start("ab", store=SHARED_KEYS)
+    _, other = await service.start("ab", store=SHARED_KEYS, usd_per_month=None)
     service.store.kill()
     assert await service.revoke("a") == 1
     assert "the store cannot be reached" in capsys.readouterr().err
@@ -412,7 +428,7 @@ async def test_only_a_new_gateway_with_limits_waits_for_the_spend(service):
     rows = [("old", 100, False), ("unlimited", None, False), ("new", 100, True), ("new", 100, True)]
     for name, budget, waits in rows:
         async with service.gateway(name, usd_per_month=budget, admin={"address": "127.0.0.1:0"}) as gateway:
-            assert await gateway.statuses(1) == [503 if waits else 200]
+            assert await gateway.statuses(1) == [503 if budget else 200]
             assert (await gateway.admin("/readyz")).status_code == (503 if waits else 200), name
     service.store.start()
     async with service.gateway("new") as new:
@@ -483,6 +499,7 @@ async def test_a_joining_site_waits_for_a_store_that_is_down(service, has_other_
     ],
 )
 async def test_in_an_outage_each_gateway_spends_its_share_also_across_a_restart(service, limit):
+    limit = limit | {"on_store_failure": "local"}
     (other,) = await service.start("b", **limit)
     async with service.gateway("a", **limit) as first:
         for gateway in (first, other):
@@ -510,7 +527,7 @@ async def test_an_outage_leaves_room_for_what_runs_at_another_gateway(service, r
         await wire.send(json_reply({"usage": {"prompt_tokens": 0, "completion_tokens": 100}}))
 
     service.api = await service.enter_async_context(backend(answer))
-    settings = {"usd_per_month": 8, "spending": {"input_price": 0}}
+    settings = {"usd_per_month": 8, "spending": {"input_price": 0}, "on_store_failure": "local"}
     (busy,) = await service.start("b", **settings)
     async with service.gateway("a", **settings) as first:
         slow = asyncio.gather(*[busy.ask(user="slow", max_tokens=100) for _ in range(running)])

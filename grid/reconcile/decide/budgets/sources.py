@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
+from grid.contract.names import limited_name
 from grid.contract.status import SpendReport
 from grid.crd.network_policies import BudgetPeriod
 from grid.crd.spend import SpendSource
@@ -36,7 +37,7 @@ class SourceTable:
 
     sources: dict[str, SpendSource]
     forgotten_before: int
-    tenants: Container[str]
+    tenants: Collection[str]
     periods: Mapping[str, BudgetPeriod]
     now: float
 
@@ -61,9 +62,13 @@ class SourceTable:
     def _record(self, report: SpendReport, live: Container[str]) -> dict[SpendKey, int] | None:
         known = self.sources.get(report.source)
         seen = known.micro_usd if known else {}
+        listed = {limited_name(tenant): tenant for tenant in sorted(self.tenants) if "@" in tenant}
+        spent = Counter[str]()
+        for name, amount in report.micro_usd.items():
+            spent[name if name in self.tenants else listed.get(limited_name(name), name)] += amount
         grown = {
             tenant: amount
-            for tenant, amount in report.micro_usd.items()
+            for tenant, amount in spent.items()
             if (tenant in self.tenants or tenant in seen) and amount > seen.get(tenant, 0)
         }
         may_be_forgotten = known is None and report.started_at < self.forgotten_before

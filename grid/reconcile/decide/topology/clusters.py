@@ -134,9 +134,10 @@ def model_prices(providers: Iterable[ProviderCapacity]) -> tuple[Prices, ...]:
     found = []
     for provider in providers:
         for model in provider.models if provider.prices else ():
-            if prices := prices_of(model, provider.prices):
+            prices = prices_of(model, provider.prices)
+            if prices is not None and prices.can_be_priced:
                 found.append(structs.replace(prices, model=model))
-    found.sort(key=lambda each: (each.model, each.input_price + each.output_price))
+    found.sort(key=lambda each: (each.model, (each.input_price or 0) + (each.output_price or 0)))
     return tuple({each.model: each for each in found}.values())
 
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from edge.config.spending import Spending
-from edge.money.prices.model_prices import ModelPrices
+from edge.money.prices.pricebook import ModelPrices
 from edge.wire.faults import Cause, End
 from tests.edge.kit.metering import DEFAULT_OUTPUT, PAID, PROMPT, Attempt
 

@@ -129,7 +129,8 @@ def running_elsewhere(reserved_usd, charged_usd):
         ({"reservations": running_elsewhere(1.0, 0.0)}, WAITS),
         ({"received": spent_elsewhere(1.0), "reservations": running_elsewhere(1.0, 1.0)}, WAITS),
         ({"received": spent_elsewhere(0.6), "reservations": running_elsewhere(0.6, 0.6)}, SENT),
-        ({"refuses": True}, UNSAVED),
+        ({"refuses": True}, WAITS),
+        ({"refuses": True, "received": spent_elsewhere(1.0)}, AT_BUDGET),
     ],
 )
 def test_a_budget_counts_the_other_gateways(gateway, store, outcome):
@@ -223,3 +224,53 @@ def test_a_background_response_is_refused_where_it_costs_money(gateway, options,
     gateway.load(**{"allow_background": False, **options})
     assert gateway.ask({"input": "hi", "background": True}, path="responses", **where).outcome == outcome
     assert gateway.ask({"input": "hi", "background": False}, path="responses", **where).outcome == SENT
+
+
+@pytest.mark.parametrize(("prices", "outcomes"), [(PRICES, [WAITS, WAITS, UNSAVED]), (FREE, [SENT] * 3)])
+def test_only_a_paid_request_waits_for_the_store_and_then_gets_an_error_to_retry(gateway, prices, outcomes):
+    gateway.load(prices | DAILY)
+    call, seen = gateway.begin(), []
+    for seconds in (0, 4, 2):
+        gateway.clock.at += seconds
+        gateway.save(Sharing("store", "me", 1, refuses=True))
+        seen.append(call.outcome)
+    assert seen == outcomes
+    assert call.outcome == SENT or "x-should-retry" not in call.headers
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "outcome"),
+    [
+        ("Ann@Example.com", "ann@example.com", AT_BUDGET),
+        ("ann@example.com", "ANN@EXAMPLE.COM", AT_BUDGET),
+        ("Alice", "alice", SENT),
+        ("\N{KELVIN SIGN}im@example.com", "kim@example.com", SENT),
+    ],
+)
+def test_the_spellings_of_an_address_share_a_budget(gateway, first, second, outcome):
+    gateway.load(usd_per_day={"default": 1, "aNN@example.com": 1.5})
+    running = gateway.ask(tenant=first)
+    running.receive(used(1500, 0)).end()
+    assert gateway.ask(tenant=second).outcome == outcome
+
+
+def test_a_budget_names_an_address_in_any_spelling_and_counts_it_at_other_gateways(gateway):
+    gateway.load(usd_per_day={"default": None, "Ann@example.com": 1})
+    call = gateway.begin(tenant="ann@Example.com")
+    shares = [
+        Share(Item("tenant", name, "", TODAY), "other", 1, 0.5)
+        for name in ("ANN@example.com", "ann@example.com")
+    ]
+    gateway.save(Sharing("store", "me", 1, received=shares))
+    assert call.outcome == AT_BUDGET
+
+
+def test_an_account_keeps_its_spend_if_it_is_renamed_and_then_its_upstream(gateway):
+    def load(account, key):
+        gateway.load(PRICES | {"account": account}, {"billed_as": key}, accounts={account: DAILY})
+
+    load("first", "old key")
+    gateway.ask().receive(DOLLAR).end()
+    for key in ("old key", "new key"):
+        load("second", key)
+        assert gateway.ask().outcome == AT_CAP

@@ -4,10 +4,10 @@ import time
 
 import pytest
 
-from edge.filters.usage.declared import declared_tariffs
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.journal import Journal
 from edge.filters.usage.options import Options
+from edge.filters.usage.tariffs import read_price_book
 from edge.main import main
 from edge.money.caps import Spend, spend_by_scope
 from edge.money.prices.tariffs import Payer
@@ -17,12 +17,15 @@ from grid.contract.topology import Upstream, UpstreamCredential
 
 @pytest.mark.parametrize(
     ("price", "spending", "needs_books"),
-    [(1, None, True), (0, BackendSpending("east/vendor", usd_per_day=5), True), (0, None, False)],
+    [(1, None, True), (1, BackendSpending("east/vendor", usd_per_day=5), False), (0, None, False)],
 )
-def test_a_providers_prices_need_a_writable_usage_file(price, spending, needs_books):
+def test_a_providers_prices_need_a_writable_usage_file_only_at_an_edge(price, spending, needs_books):
     prices = (Prices("chat", price, price),)
     backend = Upstream("vendor", "127.0.0.1:1", "plaintext", prices=prices, spending=spending)
-    assert Usage(Options(), Journal(None), time.time, {}, [backend]).needs_books() == needs_books
+    assert (
+        Usage(Options(), Journal(None), time.time, read_price_book(Options(), {}, [backend])).needs_books()
+        == needs_books
+    )
 
 
 def provider(name, address="api:443", secret="key", site="east"):
@@ -51,8 +54,8 @@ def provider(name, address="api:443", secret="key", site="east"):
 )  # fmt: skip
 def test_which_providers_count_what_the_first_one_spent(before, after, counted_usd):
     day = "2027-01-15"
-    paid, *_ = declared_tariffs(Options(), {}, before).values()
-    tariffs = declared_tariffs(Options(), {}, after).values()
+    paid, *_ = read_price_book(Options(), {}, before).declared.values()
+    tariffs = read_price_book(Options(), {}, after).declared.values()
     accounts = {each.payee: each.account for each in tariffs}
     spend = spend_by_scope({(day, paid.payee): 3}, accounts, {paid.payee: {paid.account}}, day)
     assert [spend.get(Payer("account", each.account), Spend()).month for each in tariffs] == counted_usd

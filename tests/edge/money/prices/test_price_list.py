@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 import genai_prices
 import pytest
 
-from edge.config.spending import Spending
-from edge.money.prices.price_list import PriceList, UnknownPrice, find_prices
+from edge.filters.secret_reader import FilterConfigError
+from edge.money.prices.price_list import PriceList
 from edge.money.prices.units import UsageReport, read_report, within_totals
 from edge.money.storage.charges import Charge
 from tests.edge.kit.metering import WALL, encoded, listed
@@ -52,7 +52,7 @@ def test_a_missing_price_is_not_zero():
 
 
 def test_cached_rates_follow_the_length_of_the_prompt():
-    prices = find_prices(Spending(), ANTHROPIC, [SONNET])
+    prices = listed(SONNET, ANTHROPIC)
     assert [prices.rates(size, WALL).text.input for size in (200_000, 200_001, 1)] == [3, 6, 3]
     assert listed("whisper-1").rates(1, WALL).text.input == 0
 
@@ -80,13 +80,13 @@ def test_prices_as_text(model, typed, text):
     [(SONNET, "if_listed", True), (SONNET, "unknown", False), ("own", "if_listed", False)],
 )
 def test_whose_prices_are_looked_up(model, billing, is_known):
-    assert find_prices(Spending(), None, [model], billing).is_known is is_known
+    assert listed(model, None, billing).is_known is is_known
 
 
 @pytest.mark.parametrize(("typed", "billing"), [({}, "priced"), ({"output_price": 1}, "if_listed")])
 def test_a_price_that_is_needed_must_exist(typed, billing):
-    with pytest.raises(UnknownPrice, match="no price for 'own' at anthropic"):
-        find_prices(Spending(**typed), ANTHROPIC, ["own", "alias"], billing)
+    with pytest.raises(FilterConfigError, match="no price for 'own' at anthropic"):
+        listed("own", ANTHROPIC, billing, **typed)
 
 
 def searches(count):
@@ -136,7 +136,7 @@ def test_no_part_exceeds_its_total():
     ],
 )
 def test_a_published_price_is_the_packages_own(url, model, prompt):
-    prices = find_prices(Spending(), url, [model])
+    prices = listed(model, url)
     usage = genai_prices.Usage(input_tokens=prompt, output_tokens=700, cache_read_tokens=500)
     when = datetime.fromtimestamp(WALL, UTC)
     theirs = genai_prices.calc_price(usage, model, provider_api_url=url, genai_request_timestamp=when)
@@ -148,14 +148,37 @@ def test_a_published_price_is_the_packages_own(url, model, prompt):
 
 @pytest.mark.parametrize(("model", "is_free"), [("omni-moderation-latest", True), ("whisper-1", False)])
 def test_a_model_without_token_prices_is_free_only_if_it_has_no_others(model, is_free):
-    assert find_prices(Spending(), "https://api.openai.com/v1", [model]).is_free(WALL) is is_free
+    assert listed(model, "https://api.openai.com/v1").is_free(WALL) is is_free
 
 
-def test_a_typed_price_wins_in_every_tier():
-    prices = find_prices(Spending(output_price=1), ANTHROPIC, ["claude-sonnet-4-5"])
-    short, long = prices.rates(1000, WALL).text, prices.rates(300_000, WALL).text
-    assert (short.input, short.output, long.input, long.output) == (3, 1, 6, 1)
-    assert prices.cost({"input_tokens": 10**6, "output_tokens": 10**6}, {}, WALL).usd == 7
+OPENAI = "https://api.openai.com/v1"
+PRIORITY = {"service_tier": "priority"}
+
+
+@pytest.mark.parametrize(
+    ("url", "model", "typed", "prompt", "tier", "rates"),
+    [
+        pytest.param(ANTHROPIC, SONNET, (3, 15), 1, {}, (3, 15, 0.3, 3.75), id="the cache rates stay"),
+        pytest.param(ANTHROPIC, SONNET, (None, 1), 1, {}, (3, 1, 0.3, 3.75), id="one rate is replaced"),
+        pytest.param(ANTHROPIC, SONNET, (0.1, 1), 1, {}, (0.1, 1, 0.1, 0.125), id="a discount also lowers the cache rates"),
+        pytest.param(ANTHROPIC, SONNET, (3, 15), 300_000, {}, (6, 22.5, 0.6, 7.5), id="a long prompt has its own rates"),
+        pytest.param(ANTHROPIC, SONNET, (9, 0), 300_000, {}, (9, 0, 0.6, 7.5), id="which lower no price, and raise no 0"),
+        pytest.param(ANTHROPIC, SONNET, (0, 0), 1, {}, (0, 0, None, None), id="prices of 0 are free"),
+        pytest.param(OPENAI, "gpt-5.1", (1.25, 10), 1, PRIORITY, (2.5, 20, 0.25, None), id="priority stays dearer"),
+        pytest.param(OPENAI, "gpt-5.1", (0.5, 10), 1, FLEX, (0.5, 5, 0.0625, None), id="flex stays cheaper"),
+        pytest.param("https://eu.api.openai.com", "gpt-5.1", (1, 9), 1, {}, (1, 9, 0.125, None), id="a vendor's region"),
+        pytest.param("https://relay.example.com", SONNET, (3, 15), 1, {}, (3, 15, None, None), id="an unknown URL"),
+    ],
+)  # fmt: skip
+def test_a_typed_price_replaces_only_the_rate_that_it_names(url, model, typed, prompt, tier, rates):
+    text = listed(model, url, input_price=typed[0], output_price=typed[1]).rates(prompt, WALL, tier).text
+    assert (text.input, text.output, text.cache_read, text.cache_write) == rates
+
+
+def test_inference_in_one_country_is_not_booked_at_the_standard_rate_in_silence():
+    tier = read_report([b'{"usage": {"inference_geo": "us"}}'], b"/messages", None).tier
+    standard, cost = (listed(SONNET, ANTHROPIC).cost(TEXT, each, WALL) for each in ({}, tier))
+    assert cost.usd > standard.usd or not cost.is_complete
 
 
 def test_prices_that_were_used_equal_those_of_a_reload():

@@ -89,3 +89,8 @@ def test_a_tool_calls_arguments_are_no_parts_of_a_message() -> None:
 @pytest.mark.parametrize(("reasoning", "size"), [("abcd", 4), ("efgh", 8)])
 def test_reasoning_under_two_names_counts_once(reasoning, size):
     assert text_tokens({"reasoning": reasoning, "reasoning_content": "abcd"}, 1) == size
+
+
+def test_mistrals_thinking_counts_only_its_text() -> None:
+    part = {"type": "thinking", "thinking": [{"type": "text", "text": "word"}]}
+    assert text_tokens({"content": [part]}, 1) == 4

@@ -238,3 +238,9 @@ def test_what_a_process_adds_after_one_from_second_100_was_forgotten(started_at,
     table.forget("old")
     added = [table.collect([report("a", started_at, acme=total)])["a"] for total in totals]
     assert sum(each.total() for each in added) == counted
+
+
+def test_the_spellings_of_an_address_count_towards_its_budget():
+    spent = {"ann@example.com": 6 * USD, "ANN@example.com": 4 * USD, "Acme": 10 * USD}
+    spend = collect(world(tenants=("Ann@example.com", "acme")), NetworkSpend().ledger, report(**spent))
+    assert spend.exhausted == {"Ann@example.com"}

@@ -1,4 +1,4 @@
-"""Which routes a tenant keeps once its budget is used up. No gateway runs."""
+"""What an attempt costs, and which routes a tenant keeps once its budget is used up. No gateway runs."""
 
 from dataclasses import replace
 
@@ -6,20 +6,23 @@ import pytest
 
 from edge.chain import Chain, Step
 from edge.config.spending import Price
+from edge.config.vendors import bills_whole_streams
 from edge.filters.grid_route.budget import over_budget, within_budget
 from edge.filters.usage.filter import Usage
-from edge.money.prices.free_routes import is_free_by_quotas, is_free_by_tariff
-from edge.money.prices.model_prices import ModelPrices
 from edge.money.prices.price_list import PriceList
+from edge.money.prices.pricebook import ModelPrices, PriceBook, Pricing
 from tests.edge.kit import exchanges
 from tests.edge.kit.filter_bench import FilterHarness
-from tests.edge.kit.metering import PAID, WALL, Attempt
+from tests.edge.kit.metering import PAID, Attempt
 from tests.edge.kit.routing import KIND, MODEL, candidate, snapshot
 
 FREE = replace(PAID, prices=PriceList({"input": 0.0, "output": 0.0}))
 UNKNOWN = replace(PAID, prices=PriceList({}))
 OWN = replace(candidate("east-a"), cluster="east")
 EXTERNAL = replace(candidate("west-a"), cluster="west", external=True)
+
+
+PRICING = {True: Pricing.FREE, False: Pricing.PRICED, None: Pricing.UNKNOWN}
 
 
 def quota(usd, model=MODEL, reporters=()):
@@ -30,7 +33,10 @@ def quota(usd, model=MODEL, reporters=()):
 
 def exhausted(**fields):
     routes = snapshot(OWN, EXTERNAL)
-    return replace(routes, overlay=replace(routes.overlay, exhausted_tenants=frozenset({"alice"}), **fields))
+    return replace(
+        routes,
+        overlay=replace(routes.overlay, exhausted_tenants=frozenset({"alice", "ann@example.COM"}), **fields),
+    )
 
 
 @pytest.mark.parametrize(
@@ -45,7 +51,8 @@ def exhausted(**fields):
     ],
 )
 def test_an_upstreams_own_prices(tariff, reporters, is_free):
-    assert is_free_by_tariff(tariff, reporters, WALL) is is_free
+    book = PriceBook({("east", MODEL): tariff} if tariff else {}, cost_reporters=set(reporters))
+    assert book.terms(OWN, MODEL).pricing is PRICING[is_free]
 
 
 @pytest.mark.parametrize(
@@ -62,7 +69,31 @@ def test_an_upstreams_own_prices(tariff, reporters, is_free):
     ],
 )
 def test_the_prices_of_the_last_quota_that_has_any(quotas, route, is_free):
-    assert is_free_by_quotas(quotas, route) is is_free
+    assert PriceBook().terms(route, MODEL, quotas).pricing is PRICING[is_free]
+
+
+@pytest.mark.parametrize(
+    ("host", "model", "is_whole"),
+    [
+        ("team-1.ap-southeast-1.maas.aliyuncs.com", "m", True),
+        ("dashscope-intl.aliyuncs.com", "m", True),
+        ("api.tokenfactory.us-central1.nebius.com", "m", True),
+        ("aiplatform.eu.rep.googleapis.com:443", "m", True),
+        ("bedrock-runtime.us-east-1.amazonaws.com", "m", True),
+        ("ec2-1-2-3-4.compute-1.amazonaws.com", "m", False),
+        ("1234.cn-hangzhou.pai-eas.aliyuncs.com", "m", False),
+        ("own.endpoints.huggingface.cloud", "m", False),
+        ("notgroq.com", "m", False),
+        ("api.groq.com.example.com", "m", False),
+        ("api.featherless.ai", "m", False),
+        ("openrouter.ai", "google/gemini-2.5-pro", True),
+        ("openrouter.ai", "~google/gemini-pro-latest", True),
+        ("openrouter.ai", "openai/gpt-4.1", False),
+        ("relay.example.com", "google/gemini-2.5-pro", False),
+    ],
+)
+def test_who_bills_a_whole_stream_after_a_hang_up(host, model, is_whole):
+    assert bills_whole_streams(f"https://{host}/v1", (model,)) is is_whole
 
 
 @pytest.mark.parametrize(
@@ -87,6 +118,8 @@ def test_a_tenant_over_budget_keeps_what_is_known_to_be_free(tmp_path, own_usd, 
         ("bob", MODEL, "messages", True),
         ("alice", MODEL, "messages", False),
         ("alice", MODEL, "messages/count_tokens", True),
+        ("Ann@Example.com", MODEL, "messages", False),
+        ("Alice", MODEL, "messages", True),
         ("alice", "down", "messages", True),
         ("alice", "unknown", "messages", False),
     ],
