@@ -13,8 +13,9 @@ from collections.abc import Callable, Mapping
 from forge.errors import ForgeError, Interrupted
 from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.reports.run import UNCHANGED, ActionEvent, ActionEventType, ActionTiming, RunOutcome
+from forge.plan.reports.run import IDLE, ActionEvent, ActionEventType, ActionTiming, RunOutcome
 from forge.plan.reports.text import need_text
+from forge.plan.step_traits import copies_an_object
 from forge.plan.values import Action, Condition, Desired, Key, Need, Verb
 
 _EVERY_CONDITION = frozenset(Condition)
@@ -97,6 +98,8 @@ class _Scheduler:
         self._signals: queue.Queue[_WorkerResult] = queue.Queue()
         self._epoch = work.now()
         self._acting: set[Key] = set()
+        # A copy may wait for a step of another cluster, and must not take that step's turn.
+        self._uncounted = {key for key in self._actions if key in desired and copies_an_object(desired[key])}
         self._open: dict[Key, int] = {}
         self._reached: dict[Key, frozenset[Condition]] = {}
         self._started: dict[Key, float] = {}
@@ -105,7 +108,7 @@ class _Scheduler:
         self._waited_for: dict[Key, Key] = {}
         self._failed: dict[Key, ForgeError] = {}
         self._skipped: dict[Key, str] = {}
-        self._unchanged: set[Key] = set()
+        self._last_texts: dict[Key, str] = {}
         self.bug: BaseException | None = None
 
     @property
@@ -114,7 +117,7 @@ class _Scheduler:
 
     def begin_ready(self) -> None:
         """Start runnable actions and skip those whose dependencies failed."""
-        while self._candidates and len(self._acting) < self._parallel:
+        while self._candidates and len(self._acting - self._uncounted) < self._parallel:
             action = self._in_order[heapq.heappop(self._candidates)]
             if action.change.key not in self._started and action.change.key not in self._skipped:
                 self._consider(action)
@@ -228,9 +231,9 @@ class _Scheduler:
     def _emit(self, action: Action, happening: ActionEventType, text: str = "") -> None:
         key = action.change.key
         if happening is ActionEventType.PROGRESS:
-            (self._unchanged.add if text == UNCHANGED else self._unchanged.discard)(key)
-        elif happening in (ActionEventType.ACTED, ActionEventType.DONE) and key in self._unchanged:
-            text = UNCHANGED
+            self._last_texts[key] = text
+        elif happening in (ActionEventType.ACTED, ActionEventType.DONE) and self._last_texts.get(key) in IDLE:
+            text = self._last_texts[key]
         self._work.on_event(ActionEvent(self._elapsed(), key, action.change.verb, happening, text))
 
     def _elapsed(self) -> float:

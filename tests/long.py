@@ -62,6 +62,7 @@ REAL_LONG = {
     "docker-projects": Part(SERVERS, "tests/forge/compose tests/forge/labs/images/test_edit_loop.py", 2),
     "docker-forge": Part(SERVERS, "tests/forge", 2),
     "convergence": Part(SERVERS, "tests/real/convergence", also=README_WALK),
+    "composition": Part(SERVERS, "tests/real/composition"),
     "servers": Part(SERVERS, "tests/real", 2),
     "docker-releases": Part(SERVERS, "tests", 2),
     "kind-labs": Part(

@@ -167,9 +167,9 @@ class Journal:
         if before is not None and before.depends_on != desired.depends_on:
             self._put(replace(before, depends_on=desired.depends_on))
 
-    def mark_refused(self, key: Key, name: str) -> None:
-        """Record the name of data that `up` has refused to delete, so that the next plan lists it."""
-        self._change(key, lambda record: replace(record, refused=tuple(sorted({*record.refused, name}))))
+    def mark_refused(self, key: Key, names: Collection[str]) -> None:
+        """Record the names of data that `up` has refused to delete, so that the next plan lists it."""
+        self._change(key, lambda record: replace(record, refused=tuple(sorted({*record.refused, *names}))))
 
     def mark_ready(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, ready=True, pending=False, at=self._now()))

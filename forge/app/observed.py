@@ -5,7 +5,6 @@ id matches the record and none of its objects has drifted.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import field, replace
 
 from forge import catalog
@@ -17,7 +16,6 @@ from forge.plan.fingerprint import has_other_key, keyed
 from forge.plan.images.pushes import pushed_images
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
-from forge.plan.objects import ObjectRef
 from forge.plan.readiness.lifetimes import with_exit_judged
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.runtimes import traits_of
@@ -239,24 +237,23 @@ def _observe_contents(
     # A record with another id is from an earlier cluster of this name.
     current = {key: record for key, record in records.items() if record.id == cluster.id}
     # `check_drift` returns the records, with an empty fingerprint for each whose objects have changed.
-    changed: dict[Key, Collection[ObjectRef]] = {}
-    with ThreadPoolExecutor(1) as pool:
-        images = pool.submit(_observe_node_images, live_state, resource, loads_by_image)
-        checked = dict(
-            check_drift(
-                name,
-                current,
-                desired,
-                live_state.lab,
-                live_state.held,
-                partial=partial,
-                all_records=recorded.values(),
-                on_change=changed.__setitem__,
-            )
+    changed: dict[Key, str] = {}
+    images = in_background(lambda: _observe_node_images(live_state, resource, loads_by_image))
+    checked = dict(
+        check_drift(
+            name,
+            current,
+            desired,
+            live_state.lab,
+            live_state.held,
+            partial=partial,
+            all_records=recorded.values(),
+            on_change=changed.__setitem__,
         )
+    )
     seen = dict(images.result())
     for key, record in checked.items():
-        seen[key] = from_record(live_state, key, record, changed.get(key, ()))
+        seen[key] = from_record(live_state, key, record, changed.get(key, ""))
         if key in desired:
             seen[key] = _with_drift(seen[key], desired[key], live_state.lab)
     if not any(_affects(fault, name) for fault in live_state.faults):
@@ -322,13 +319,11 @@ def _observe_node_images(
     }
 
 
-def from_record(
-    live_state: ObservedState, key: Key, record: Recorded, changed: Collection[ObjectRef] = ()
-) -> Observed:
+def from_record(live_state: ObservedState, key: Key, record: Recorded, drift: str = "") -> Observed:
     """Return the observed state of a resource that is known only from its record, such as a step.
 
     The resource is broken if its last apply did not finish, if it has expired or is pending, or if the
-    record's fingerprint is empty, which marks drift. *changed* lists the drifted objects for the message.
+    record's fingerprint is empty, which marks drift. *drift* is its cause, if that is known.
     """
     phase = Phase.PRESENT
     detail = ""
@@ -339,9 +334,7 @@ def from_record(
     elif record.pending:
         phase, detail = Phase.BROKEN, PENDING
     elif not record.fingerprint:
-        phase, detail = Phase.BROKEN, "it was modified outside Forge"
-        if names := sorted(map(str, changed)):
-            detail += f": {names[0]}" if len(names) == 1 else f": {names[0]} and {len(names) - 1} more"
+        phase, detail = Phase.BROKEN, drift or "it was modified outside Forge"
     return Observed(
         key,
         live_state.owner,
@@ -365,8 +358,8 @@ def _run_concurrently(
         return
     if not calls:
         return
-    with ThreadPoolExecutor(max_workers=len(calls)) as pool:
-        futures = [pool.submit(call) for call in calls]
+    # A pool would join its threads at exit, so a hung engine would outlast Ctrl-C.
+    futures = [in_background(call) for call in calls]
     errors = [e for f in futures if isinstance(e := f.exception(), ForgeError)]
     if errors:
         raise errors[0]

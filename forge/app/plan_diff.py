@@ -12,17 +12,20 @@ from forge.frozen import Frozen
 from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object, ObjectRef
-from forge.plan.reports.object_diff import ObjectDiff, field_changes, secret_values
+from forge.plan.reports.object_diff import FieldChange, ObjectDiff, field_changes, secret_values
 from forge.plan.resources import Driver, StepResource
 from forge.plan.values import Desired, Key, Owner, Phase, Verb
+from forge.spec.redaction.values import MASK
 from forge.spec.stacks import ForEachStep
 from forge.stack.changes.step_drift import steps_of
+from forge.stack.expand import rendered_so_far
 from forge.stack.helm.crds import chart_crds
 from forge.stack.helm.fields import is_patched
 from forge.stack.helm.handover import ReleaseObjects
 from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.objects.handover import HELM_MANAGER, has_forge_fields, release_of
 from forge.stack.objects.inventory import Identity, identities
+from forge.stack.objects.namespace_labels import as_declared_so_far
 from forge.stack.objects.string_data import with_data_only
 from forge.stack.recreate import is_immutable_error, is_recreatable
 
@@ -87,6 +90,8 @@ class _ClusterPreview:
         The flag is True if Forge applies the manifest itself, and False if it is part of a Helm release.
         """
         self._unknown: set[Key] = set()
+        self._copies: set[Key] = set()
+        self._patching: dict[Key, StepResource] = {}
 
     def diffs(self, secrets: set[str]) -> Iterator[ObjectDiff]:
         kept: set[Identity] = set()
@@ -98,6 +103,8 @@ class _ClusterPreview:
                     kept |= {ref.identity for ref in self._records[key].objects}
             secrets |= set(secret_values(self._secret_objects()))
             yield from filter(None, (self._preview(write, view, secrets) for write in self._writes.values()))
+            for key, step in self._patching.items():
+                yield from _patch_diffs(key, step, view, secrets)
         yield from self._removals(kept | identities(ObjectRef.of(w.manifest) for w in self._writes.values()))
 
     def _secret_objects(self) -> Iterator[Object]:
@@ -115,7 +122,14 @@ class _ClusterPreview:
         """
         sources: dict[HelmRelease | None, list[Object] | None] = {None: None}
         with suppress(OperationFailed):
-            sources[None] = [view.to_apply(*pair) for pair in view.manifests_by_part(step)]
+            sources[None] = [
+                view.to_apply(part, as_declared_so_far(key, part, manifest, view, self._records))
+                for part, manifest in view.manifests_by_part(step)
+            ]
+        if any(leaf.copied_from() for leaf in step.step.leaves()):
+            self._copies.add(key)
+        if any(leaf.PATCHES for leaf in step.step.leaves()):
+            self._patching[key] = step
         sources |= {release: view.chart(release) for release in view.inventory_of([step]).releases}
         if None in sources.values():
             self._unknown.add(key)
@@ -178,6 +192,8 @@ class _ClusterPreview:
                 ObjectRef.of(result),
                 field_changes(live, result if live else write.manifest, secrets),
             )
+        if write.key in self._copies:  # a plan shows no copied value, not even a ConfigMap's
+            fields = tuple(FieldChange(f.path, f.before and MASK, f.after and MASK) for f in fields)
         return (
             ObjectDiff(write.key, verb, ref, fields, note)
             if fields or note or verb is not Verb.UPDATE
@@ -219,6 +235,21 @@ def _may_write_input(source: Desired, reader: StepResource) -> bool:
     if isinstance(step, ForEachStep) or (step.capture_key() and not step.RUNS_COMMAND):
         return bool(reader.reads)
     return step.RUNS_COMMAND or bool(step.output_files())
+
+
+def _patch_diffs(
+    key: Key, step: StepResource, view: ClusterView, secrets: Collection[str]
+) -> Iterator[ObjectDiff]:
+    for rendered in rendered_so_far(step):
+        try:
+            previews = list(rendered.step.patch_previews(view, view.kube))
+        except OperationFailed as error:
+            yield ObjectDiff(key, Verb.UPDATE, None, note=_rejection(error, key))
+            continue
+        if rendered.step.PATCHES and not previews:
+            yield ObjectDiff(key, Verb.UPDATE, None, note="no preview until the object exists")
+        for live, patched in previews:
+            yield ObjectDiff(key, Verb.UPDATE, ObjectRef.of(live), field_changes(live, patched, secrets))
 
 
 def _manager(write: _Write, view: ClusterView) -> str:

@@ -34,6 +34,7 @@ _GENERATED_FILES = (
     "secrets/_forge/*/.*.tmp",
     "secrets/._captures.json.tmp",
     f"{undo.FOLDER}/*",
+    "secrets/_patches/*",
     BEFORE_TESTS_FILE,
     activity.FILE,
     CAPTURES,

@@ -1,5 +1,6 @@
 """`plan` and `up`: compare the desired and observed state, then apply the changes."""
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -13,12 +14,14 @@ from forge.app.journal import Journal
 from forge.app.lab import LocatedLab
 from forge.app.reconcile import suspension, volumes_for_tests
 from forge.app.reconcile.apply_plan import apply_plan
+from forge.app.reconcile.doubtful_inputs import doubtful_inputs
+from forge.app.reconcile.failure_log import save_failures
 from forge.app.reconcile.held_ports import held_ports
 from forge.app.reconcile.inotify import inotify_warning
 from forge.app.reconcile.link_sync import unsupported_link
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
-from forge.app.reconcile.second_pass import as_one_run, has_moved_a_capture
+from forge.app.reconcile.second_pass import as_one_run, never_settles, outdated_steps
 from forge.app.reconcile.subnet import with_reserved_subnet
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.same_command import up_command
@@ -29,11 +32,12 @@ from forge.plan.data_safety.deletion_policy import FLAG, TEST, UP, UP_SERVICES, 
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
-from forge.plan.values import Owner, Plan, Verb
+from forge.plan.values import Key, Owner, Plan, Verb
 from forge.state.model import State
 from forge.state.overrides import restore_after_tests, save_before_tests
 from forge.threads import IMPORT_LOCK
 
+_MAX_REPAIRS = 2
 _TAKES_PORTS = (Verb.CREATE, Verb.START, Verb.REPLACE)
 
 
@@ -88,6 +92,7 @@ def _rejection(
 ) -> ForgeError | None:
     return (
         _unsupported(prepared)
+        or doubtful_inputs(prepared)
         or _missing_tool(prepared)
         or _risk_to_data(prepared, note)
         or kept_volumes.rejection(prepared, policy, takes_over=request.takes_over)
@@ -192,14 +197,33 @@ def up(
         if had_own_volumes and not state.test_suffix:
             restore_after_tests(lab.state_dir)
         prepared = _prepare_command(lab, state, listener.note, request, pull=cancel)
-        applied, outcome = _apply(prepared, listener, cancel, request, command)
-        if not (is_whole and outcome.is_complete and has_moved_a_capture(prepared, applied)):
-            return applied, outcome
-        listener.note("a captured address has changed during this run, so its readers are updated too")
-        # The flags were meant for the first plan, which is the one that the user could review.
-        request = replace(request, replace=(), rebuild=False, repeats_one_offs=False, deletes_data=False)
-        prepared = _prepare(lab, lab.store.read(), listener.note, request)
-        return as_one_run((applied, outcome), _apply(prepared, listener, cancel, request, command))
+        first = _apply(prepared, listener, cancel, request, command)
+        return _repair(prepared, first, listener, cancel, request, command) if is_whole else first
+
+
+def _repair(
+    prepared: PreparedPlan,
+    first: tuple[Plan, RunOutcome],
+    listener: RunListener,
+    cancel: Cancel,
+    request: RunOptions,
+    command: str,
+) -> tuple[Plan, RunOutcome]:
+    """Plan and apply again while the run itself leaves steps outdated, and return all passes as one."""
+    # The flags were meant for the first plan, which is the one that the user could review.
+    request = replace(request, replace=(), rebuild=False, repeats_one_offs=False, deletes_data=False)
+    whole = last = first
+    repairs: Counter[Key] = Counter()
+    while last[1].is_complete and (outdated := outdated_steps(prepared, last[0])):
+        for key, cause in outdated.items():
+            repairs[key] += 1
+            if repairs[key] > _MAX_REPAIRS:
+                raise never_settles(key, cause)
+            listener.note(f"{key}: {cause}, so this run makes another pass")
+        prepared = _prepare(prepared.lab, prepared.lab.store.read(), listener.note, request)
+        last = _apply(prepared, listener, cancel, request, command)
+        whole = as_one_run(whole, last)
+    return whole
 
 
 def _apply(
@@ -227,6 +251,7 @@ def _apply(
         stay_up_s=request.stay_up_s,
         on_applied=listener.applied,
     )
+    save_failures(prepared.lab, outcome)
     if outcome.failed:
         _warn_about_inotify(prepared, listener.note)
     return applied, outcome

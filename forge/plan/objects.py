@@ -127,6 +127,7 @@ class Chart(NamedTuple):
 
 
 UNDO = "undo"
+PATCH = "patch"
 FILE = "file"
 FOUND_FILE = "found-file"
 """The `StepOutput.kind` of a file that a step writes, but that existed before the step first ran.
@@ -138,7 +139,8 @@ Forge never deletes such a file.
 class StepOutput(NamedTuple):
     """Something other than a Kubernetes object that a step leaves behind.
 
-    It is a `file` or a DNS `zone` that the step wrote, or the file that holds the step's `undo` command.
+    It is a `file` or a DNS `zone` that the step wrote, or the file that holds its `undo` command or what its
+    `patch` has overwritten.
     """
 
     kind: str

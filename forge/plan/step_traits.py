@@ -17,6 +17,10 @@ def runs_a_command(desired: Desired) -> bool:
     return any(leaf.RUNS_COMMAND for leaf in _leaves(desired))
 
 
+def copies_an_object(desired: Desired) -> bool:
+    return any(leaf.copied_from() for leaf in _leaves(desired))
+
+
 def uses_programs(desired: Desired) -> bool:
     return any(leaf.USES_PROGRAMS for leaf in _leaves(desired))
 

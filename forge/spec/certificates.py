@@ -1,5 +1,6 @@
 """Schema of certificates, generated secrets and inputs."""
 
+from operator import not_
 from typing import Annotated, Literal
 
 from pydantic import Field, ValidatorFunctionWrapHandler, WrapValidator
@@ -7,6 +8,7 @@ from pydantic import Field, ValidatorFunctionWrapHandler, WrapValidator
 from forge.spec.fields import (
     Address,
     Duration,
+    EnvValue,
     Flag,
     Integer,
     Label,
@@ -110,10 +112,16 @@ class Input(SpecModel):
     name: Annotated[Text, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_]{0,255}$")] = Field(
         description="Name of the variable."
     )
-    default: Text | None = Field(
+    type: Literal["string", "integer", "number", "boolean"] | None = Field(
+        default=None,
+        exclude_if=not_,
+        description="Checks the value, and gives it this type in helm values, patches and properties. "
+        "A default of true or false implies boolean.",
+    )
+    default: EnvValue | None = Field(
         default=None,
         repr=False,
-        description="Value if the variable is unset. Without it the variable is required.",
+        description="Value if the variable is unset, taken as spelled. Without it the variable is required.",
     )
     secret: Flag | None = Field(
         default=None,

@@ -25,7 +25,7 @@ ROOTS: Mapping[str, str] = {
     "certificates": "certificates.LEAF.sha256 or certificates.LEAF.previousSha256",
     "authorities": "authorities.NAME.pem or authorities.NAME.base64",
     "services": "services.NAME.address",
-    "secrets": "secrets.NAME.sha256",
+    "secrets": "secrets.NAME.sha256, or secrets.NAME in the data of a secret step",
 }
 """The top-level template variables and their usage hints."""
 
@@ -93,6 +93,11 @@ class UndefinedPath(LookupError):
 
 def has_template(text: str) -> bool:
     return "{{" in text
+
+
+def as_literal(text: str) -> str:
+    """Return a template that renders as *text*, also if another template follows it."""
+    return re.sub(r"\{\{+|\{\Z", lambda braces: f'{{{{ "{braces[0]}" }}}}', text)
 
 
 def parse(text: str) -> Iterator[str | Expression]:
@@ -206,7 +211,15 @@ class NoCondition(ValueError):
     HELP = 'write one comparison, such as "${env:METRICS} == 1"'
 
 
-_FALSE = frozenset({"", "false", "0", "no", "off"})
+_TRUTH = {
+    **dict.fromkeys(("true", "1", "yes", "y", "on"), True),
+    **dict.fromkeys(("false", "0", "no", "n", "off", ""), False),
+}
+
+
+def truth_of(text: str) -> bool | None:
+    """Return what a usual spelling of true or false means, or None for any other text."""
+    return _TRUTH.get(text.strip().lower())
 
 
 def _unquoted(side: str) -> str:
@@ -233,6 +246,6 @@ def evaluate_when(when: str, rendered: Callable[[str], str | None]) -> bool | No
     whole = rendered(when)
     if whole is None:
         return None
-    if whole.strip() != "true" and whole.strip().lower() not in _FALSE:
+    if (truth := truth_of(whole)) is None:
         raise NoCondition("is not true, false or a comparison with == or !=")
-    return whole.strip() == "true"
+    return truth

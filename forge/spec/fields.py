@@ -6,6 +6,7 @@ and never quote a value that may be secret.
 
 import ipaddress
 import re
+from collections.abc import Callable
 from typing import Annotated, Any, LiteralString
 
 from pydantic import (
@@ -80,9 +81,7 @@ def _label(value: str) -> str:
         better = re.sub(r"[^a-z0-9-]+", "-", value.lower()).strip("-")
         help_ = f'try "{better}"' if better else ""
         if "{{" in value:
-            help_ = (
-                "a name can read only spec.lists and the variable of a `repeat` around it; check the spelling"
-            )
+            help_ = "this name can read only spec.lists and the variable of a `repeat` around it"
         raise field_error(
             "FG0110", f'"{value}" is not a valid name: only a-z, 0-9 and hyphens are allowed', help_
         )
@@ -98,6 +97,11 @@ def _object_name(value: str) -> str:
             "FG0110", f'"{value[:64]}" is not a valid name: only a-z, 0-9, hyphens and dots are allowed'
         )
     return value
+
+
+def _or_template(check: Callable[[str], str]) -> AfterValidator:
+    """Return a validator that leaves a template alone. The step is validated again once it is rendered."""
+    return AfterValidator(lambda value: value if "{{" in value else check(value))
 
 
 def _data_key(value: str) -> str:
@@ -316,6 +320,8 @@ Flag = Annotated[bool, Strict()]
 Integer = Annotated[int, Strict()]
 Label = Annotated[Text, AfterValidator(_label), _schema(pattern=_LABEL_PATTERN)]
 ObjectName = Annotated[Text, AfterValidator(_object_name)]
+StepLabel = Annotated[Text, _or_template(_label), _schema(pattern=rf"\{{\{{|{_LABEL_PATTERN}")]
+StepObjectName = Annotated[Text, _or_template(_object_name)]
 DataKey = Annotated[Text, AfterValidator(_data_key)]
 SecretName = Annotated[Text, AfterValidator(_secret_name), _schema(pattern=_LABEL_PATTERN)]
 NonBlank = Annotated[Text, AfterValidator(_non_blank), _schema(pattern=r"\S")]

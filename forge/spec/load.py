@@ -16,7 +16,7 @@ from forge.spec.compose.project import ComposeReader, ProjectIdentity
 from forge.spec.compose.sources import DEFAULT_FILES, is_compose_file
 from forge.spec.files import Files, FolderFiles, NoFiles
 from forge.spec.images import drop_unwanted_images
-from forge.spec.inputs import substitute_in_path, substitute_inputs
+from forge.spec.inputs import retype_rejected, substitute_in_path, substitute_inputs
 from forge.spec.model import Environment
 from forge.spec.parser.compose import compose
 from forge.spec.parser.events import YamlProblem
@@ -32,6 +32,7 @@ from forge.spec.reuse.expand import expand, uses_reuse
 from forge.spec.reuse.include import IncludeReader
 from forge.spec.schema_lookup import all_keys
 from forge.spec.shorthand import quote_env_values
+from forge.spec.skipped_steps import ignore_skipped_paths
 from forge.spec.source import Document, Source, file_name
 from forge.spec.validate import validate
 
@@ -141,13 +142,16 @@ def load_bytes(
     """
     root, documents, faults = read_tree(data, file, files or NoFiles(), read_compose, choice, environ=environ)
     inputs, unfilled = substitute_inputs(root, environ or {})
-    drop_unwanted_images(root)
     quote_env_values(root)
+    drop_unwanted_images(root)
+    ignore_skipped_paths(root)
     expand_port_ranges(root)
     if name is not None:
         _rename(root, name)
     main = documents[""]
     validated = validate(file, main.text, root)
+    if retype_rejected(root, (found.path for found in validated.findings)):
+        validated = validate(file, main.text, root)
     source = validated.source if root is main.root else replace(validated.source, documents=documents)
     reported = {found.path for found in unfilled}
     findings = [*unfilled, *(found for found in validated.findings if found.path not in reported)]

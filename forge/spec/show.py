@@ -6,6 +6,7 @@ from typing import Any
 
 import yaml
 
+from forge.spec.expression import as_literal
 from forge.spec.fields import DEFAULT_ZONE
 from forge.spec.load import Loaded
 from forge.spec.model import Environment
@@ -91,7 +92,8 @@ def _hidden_inputs(loaded: Loaded) -> dict[str, str]:
     """
     marked = {entry.name for entry in loaded.environment.spec.inputs if entry.secret}
     marked.update(filter(may_name_secret, loaded.compose_variables))
-    return {v: name for name, v in loaded.private_inputs.items() if len(v) >= (1 if name in marked else 6)}
+    hidden = {v: name for name, v in loaded.private_inputs.items() if len(v) >= (1 if name in marked else 6)}
+    return hidden | {as_literal(value): name for value, name in hidden.items()}
 
 
 def _with_inputs(value: object, inputs: Mapping[str, str]) -> object:

@@ -18,6 +18,7 @@ from forge.stack.steps.kustomize import KustomizeStep
 from forge.stack.steps.manifest import ManifestStep
 from forge.stack.steps.metallb_auto_pool import MetallbAutoPoolStep
 from forge.stack.steps.namespace import NamespaceStep
+from forge.stack.steps.patch import PatchStep
 from forge.stack.steps.secret import SecretStep
 from forge.stack.steps.service import ServiceStep
 from forge.stack.steps.template_file import TemplateFileStep
@@ -49,5 +50,6 @@ STEP_TYPES: tuple[type[Step], ...] = (
     DeleteStep,
     HttpWaitStep,
     NamespaceStep,
+    PatchStep,
 )
 """Every step type, in the order that messages and the schema list them."""

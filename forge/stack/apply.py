@@ -14,7 +14,8 @@ from forge.plan.data_safety.ownership import APPLIED_BY, is_owned
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef, StepOutput
-from forge.spec.fields import Label
+from forge.plan.values import Key
+from forge.spec.fields import StepLabel
 from forge.spec.kustomize import ImageOverride, Patch
 from forge.spec.object_metadata import ObjectMetadata
 from forge.spec.parser.nodes import Path
@@ -29,6 +30,7 @@ from forge.stack.objects.drift import in_parallel, tracked_ref
 from forge.stack.objects.handover import with_metadata
 from forge.stack.objects.ignored_fields import DriftCheckedStep, may_have_placeholders
 from forge.stack.objects.kustomized import build_kustomized, images_in, unused_images
+from forge.stack.objects.namespace_labels import as_declared_so_far
 from forge.stack.objects.other_labs import other_lab, taken
 from forge.stack.objects.string_data import data_claim, with_data_only, without_quoted_secrets
 from forge.stack.recreate import delete_for_recreation
@@ -107,7 +109,7 @@ class ManifestFilesStep(ApplyStep):
 class NamespacedFilesStep(ManifestFilesStep):
     """A step that applies manifests in a namespace, as `kubectl apply --namespace` does."""
 
-    namespace: Label | None = Field(
+    namespace: StepLabel | None = Field(
         default=None, exclude_if=not_, description="Namespace of the objects that name none. It must exist."
     )
 
@@ -127,7 +129,9 @@ class NamespacedFilesStep(ManifestFilesStep):
             yield ref if ref.namespace or not self.namespace else replace(ref, namespace=self.namespace)
 
     def run(self, task: StepTask) -> StepResult:
-        for one in self.documents(task.sources) if self.namespace else ():
+        if not self.namespace:
+            return super().run(task)
+        for one in self.documents(task.sources):
             ref = ObjectRef.of(one.object)
             if ref.namespace != self.namespace and not _is_cluster_scoped(ref, task):
                 raise OperationFailed(
@@ -194,6 +198,8 @@ def apply_documents(task: StepTask, documents: Sequence[ManifestDocument]) -> St
         return tuple(replace(ref, defaulted=ref.identity in defaulted) for ref in refs)
 
     manifests = [with_data_only(namespaces.manifest(d.object)) for d in documents]
+    key, records = Key.parse(task.key), task.context.records()
+    manifests = [as_declared_so_far(key, task.step, one, task.view, records) for one in manifests]
     bodies = in_parallel(partial(task.view.to_apply, task.step), manifests)
     try:
         refs = task.kube.apply(

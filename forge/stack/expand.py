@@ -9,7 +9,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pydantic import ValidationError
-from pydantic.alias_generators import to_camel
 
 from forge.errors import ForgeError
 from forge.frozen import Frozen
@@ -73,10 +72,13 @@ def render_step(step: StepType, values: Scope) -> StepType:
     """
     whole = step.model_dump(by_alias=True, exclude_unset=True)
     for name in type(step).TEMPLATED:
-        key = to_camel(name)
-        if key in whole:
-            render_field = render_typed if name in step.TYPED else render_deep
-            whole[key] = render_field(whole[key], values)
+        key = step.key_of(name)
+        if key not in whole:
+            continue
+        if name in step.TYPED:
+            whole[key] = render_typed(whole[key], values, step.TYPED[name])
+        else:
+            whole[key] = render_deep(whole[key], values, with_secrets=name in step.READS_SECRETS)
     try:
         return type(step).model_validate(whole)
     except ValidationError as error:

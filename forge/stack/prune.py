@@ -12,7 +12,7 @@ from forge.plan.data_safety.losses import list_files
 from forge.plan.data_safety.ownership import APPLIED_BY, annotation, is_owned
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
-from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
+from forge.plan.objects import PATCH, HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
 from forge.plan.values import Key, RecordPhase
 from forge.stack.coredns import remove_zone
@@ -23,6 +23,7 @@ from forge.stack.objects import foreign_data
 from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.objects.handover import without_forge_marks
 from forge.stack.objects.other_labs import lab_of, other_lab, others_in
+from forge.stack.patches.tracking import take_back
 
 
 def prune(
@@ -183,5 +184,7 @@ def _remove_outputs(key: Key, outputs: Collection[StepOutput], kube: Kube, conte
     for output in outputs:
         if output.kind == "zone":
             remove_zone(output.name, kube, context)
+        elif output.kind == PATCH:
+            take_back([output], str(key.cluster), context)
         elif not output.is_undo:
             delete.step_file(key, output, context)

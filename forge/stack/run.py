@@ -8,6 +8,7 @@ from typing import cast
 from forge.durations import seconds
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
+from forge.plan.reports.run import SKIPPED
 from forge.plan.resources import Driver, StepResource
 from forge.retry import Deadline, retry
 from forge.spec import steps
@@ -16,7 +17,7 @@ from forge.stack.expand import RenderedStep, expand_step
 from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.recreate import is_immutable_error
 from forge.stack.task import RunnableStep, StepResult, StepTask
-from forge.stack.template import Scope
+from forge.stack.template import Scope, should_run
 
 _TIMED_OUT = "FG0758"
 
@@ -40,6 +41,8 @@ def run(
     deadline = Deadline(
         context.cancel, _timeout_s(resource.step) if isinstance(resource.step, steps.ForEachStep) else None
     )
+    if not should_run(resource.step.when, resource.scope):
+        context.progress(SKIPPED)
     for rendered in expand_step(resource.step, lambda: _scope(resource, captured)):
         whole = partial(StepTask, rendered, resource, key, context, view, identity, recreate=recreate)
         result = _run_with_retries(rendered, whole, deadline)

@@ -6,21 +6,24 @@ its default, or else the steps of existing labs would look changed and run again
 
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Annotated, ClassVar, Protocol
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Protocol, get_args
 
 from pydantic import BeforeValidator, Field
+from pydantic.alias_generators import to_camel
 
 from forge.frozen import Frozen
 from forge.plan.interfaces.files import Files
+from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
 from forge.spec.expression import as_text
-from forge.spec.fields import Duration, Flag, Integer, NonBlank, SpecModel
+from forge.spec.fields import Duration, Flag, Integer, NonBlank, SpecModel, StepLabel, StepObjectName
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.source import Source
+from forge.spec.typed_values import Typing
 from forge.stack.inputs import StepInput
 from forge.stack.manifests import ManifestDocument
 from forge.stack.namespaces import DefaultNamespaces
@@ -31,14 +34,17 @@ if TYPE_CHECKING:  # the model holds the step types
 
 # An input that is a whole value becomes a boolean if it is `true` or `false`.
 _BOOLEAN_AS_TEXT = BeforeValidator(lambda value: as_text(value) if isinstance(value, bool) else value)
+_NAME_FIELDS = ("name", "namespace", "release", "service_account", "from_")
 
 
 class BaseStep(SpecModel):
     """Fields common to all steps. TEMPLATED lists the attributes that may contain {{ }} templates."""
 
     TEMPLATED: ClassVar[tuple[str, ...]] = ()
-    TYPED: ClassVar[tuple[str, ...]] = ()
-    """The templated attributes in which a property that is a whole value keeps its type."""
+    TYPED: ClassVar[Mapping[str, Typing]] = {}
+    """The templated attributes in which a property that is a whole value keeps its type, with their rules."""
+    READS_SECRETS: ClassVar[tuple[str, ...]] = ()
+    """The templated attributes that may hold the value of a generated secret."""
 
     retries: Annotated[Integer, Field(ge=0, le=100)] = Field(
         default=0, description="Number of retries after a failure, 0 to 100."
@@ -54,6 +60,33 @@ class BaseStep(SpecModel):
         description="Whether `up` waits for the step's workloads, and fails if they do.",
     )
     type: str
+
+    @classmethod
+    def __pydantic_init_subclass__(cls, **options: Any) -> None:
+        super().__pydantic_init_subclass__(**options)
+        cls.TEMPLATED = tuple(dict.fromkeys((*cls.TEMPLATED, *cls.name_fields())))
+
+    @classmethod
+    def name_fields(cls) -> list[str]:
+        """Return the attributes that name an object. Their templates must be known before any step runs."""
+        return [name for name in _NAME_FIELDS if name in cls.model_fields]
+
+    @classmethod
+    def type_name(cls) -> str:
+        return str(get_args(cls.model_fields["type"].annotation)[0])
+
+    @staticmethod
+    def key_of(attribute: str) -> str:
+        """Return an attribute's key in forge.yaml."""
+        return to_camel(attribute.removesuffix("_"))
+
+
+class Origin(SpecModel):
+    """The Secret or ConfigMap that a step copies."""
+
+    cluster: StepLabel | None = Field(default=None, description="Its cluster. Defaults to the step's.")
+    namespace: StepLabel | None = Field(default=None, description="Its namespace. Defaults to the step's.")
+    name: StepObjectName | None = Field(default=None, description="Its name. Defaults to the step's.")
 
 
 class StepSources(Frozen):
@@ -108,6 +141,16 @@ class StepType(BaseStep):
     """True if the step may talk to workloads in the lab, so that it must wait for earlier rollouts."""
     DECLARES_NOTHING: ClassVar[bool] = False
     """True if the step never has objects or outputs, so pruning need not wait to render it."""
+    ADDS_LABELS: ClassVar[bool] = False
+    """True if the labels of the step's Namespace are added to those that other steps give it."""
+    PATCHES: ClassVar[bool] = False
+    """True if the step patches objects, and saves what it overwrites in the file of its `effect`."""
+    EDITS_LIVE_OBJECTS: ClassVar[bool] = False
+    """True if the step changes an object that it neither applies nor patches, as CoreDNS's ConfigMap."""
+    IS_RECHECKED: ClassVar[bool] = False
+    """True if other steps can outdate this one, so that `up` asks `is_edited` again when they have run."""
+    DRIFT: ClassVar[str] = "it was modified outside Forge"
+    """The cause that a plan shows if `is_edited` is true."""
 
     @abstractmethod
     def inputs(self) -> Iterable[StepInput]:
@@ -142,10 +185,10 @@ class StepType(BaseStep):
         return {key: output.name for key, output in self.outputs().items() if output.kind == "file"}
 
     def effect(self, resource: StepResource) -> StepOutput | None:
-        """Return the file in which the step's undo command would be saved, or None if its type has no undo.
+        """Return the file in which the step saves how to undo it, or None if its type has no such file.
 
-        The file's name is derived from the step's command. A step that moves in forge.yaml thus keeps its
-        saved undo.
+        The file's name is derived from the step's command or patch. A step that moves in forge.yaml thus
+        keeps its file.
         """
         return None
 
@@ -208,6 +251,12 @@ class StepType(BaseStep):
     def captures_secret(self) -> bool:
         return False
 
+    def captures_base64(self) -> bool:
+        return False
+
+    def copied_from(self) -> Origin | None:
+        return None
+
     # Previews, drift and overlaps with other steps
 
     def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
@@ -245,6 +294,13 @@ class StepType(BaseStep):
         """Return the objects that the step deletes. A ref without a name stands for all of its kind."""
         return []
 
+    def patched_objects(self, view: ObjectLookup) -> list[ObjectRef]:
+        return []
+
+    def patch_previews(self, view: ObjectLookup, kube: Kube) -> Iterable[tuple[Object, Object]]:
+        """Return each object that the step patches, as it is and as it would be."""
+        return ()
+
     def captured_objects(self, view: ObjectLookup) -> list[ObjectRef]:
         """Return the objects from which the step captures a value.
 
@@ -252,10 +308,10 @@ class StepType(BaseStep):
         """
         return []
 
-    def current_address(self, view: ObjectLookup) -> str:
-        """Return the present value of the Service's address or port that the step captures.
+    def followed_value(self, view: ObjectLookup) -> str:
+        """Return the present value of a capture that follows its object.
 
-        The result is "" if the step captures anything else, or if the value is missing for the moment.
+        The result is "" for any other step, or if the value is missing for the moment.
         """
         return ""
 

@@ -22,9 +22,8 @@ from forge.plan.objects import CommandEdit
 from forge.plan.resources import Driver, StepResource
 from forge.plan.step_traits import has_passed, runs_a_command
 from forge.plan.values import PENDING, Change, Desired, Key, Observed, Phase, Recorded, Verb
-from forge.spec.expression import NoCondition, evaluate_when
 from forge.spec.model import Cluster, Environment
-from forge.spec.rules.template_uses import render_static
+from forge.spec.rules.template_uses import is_skipped
 from forge.spec.stacks import ForEachStep, Step
 from forge.stack.changes.command_edits import EditWatch, awaited_steps
 from forge.stack.changes.fingerprint import fingerprint
@@ -36,6 +35,7 @@ from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.objects.foreign_data import noting_new_objects
 from forge.stack.order.dependencies import reruns
 from forge.stack.order.flatten import flatten, keys_before
+from forge.stack.patches.around_steps import PatchKeeper
 from forge.stack.prune import prune, remove_all
 from forge.stack.readiness.deleted_jobs import LookupWithDeletedJobs
 from forge.stack.run import run
@@ -62,9 +62,9 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 def _require_nodes(key: Key, resource: StepResource, cluster: Cluster, context: PlanContext) -> None:
     driver = "embedded" if _is_embedded(cluster, context) else cluster.driver
     on_nodes = [leaf for leaf in resource.step.leaves() if leaf.runs_on_nodes()]
-    if driver in (None, "kind") or all(_is_skipped(leaf, resource.stack, cluster) for leaf in on_nodes):
+    if driver in (None, "kind") or all(is_skipped(leaf, resource.stack, cluster) for leaf in on_nodes):
         return
-    if not _is_skipped(resource.step, resource.stack, cluster):
+    if not is_skipped(resource.step, resource.stack, cluster):
         raise UsageError(
             "FG0790",
             f"{key} cannot run on nodes",
@@ -159,10 +159,13 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         context.intend(ApplyIntent(identity))  # record the cluster, so a failed step's file is cleaned up
     first_captures(resource.cluster, context)  # before this step replaces its record
     undo_replaced(resource, view, context)
+    patches = PatchKeeper(desired.key, resource, view, context)
+    patches.before_run(is_edited=_is_edited(desired, observed, context))
     watches = _watch_edits(desired, view, context) if runs_a_command(desired) else {}
     context = replace(context, is_untouched=_untouched_check(change, desired, observed, context))
     with noting_new_objects(resource.cluster, context):
         done = run(str(desired.key), resource, context, view, identity, recreate=change.verb is Verb.REPLACE)
+    patches.after_run(done)
     edits: tuple[CommandEdit, ...] = ()
     for cluster, watch in watches.items():
         # The command may have restarted the API server, and must not run again for that.
@@ -189,6 +192,18 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         left,
         edits,
     )
+
+
+def _is_edited(desired: Desired, observed: Observed | None, context: ApplyContext) -> bool:
+    """Whether a step differs from every step that its cluster has had, and has not merely moved."""
+    if observed is not None and observed.fingerprint == desired.fingerprint:
+        return False
+    others = (
+        record
+        for key, record in context.records().items()
+        if key.cluster == desired.key.cluster and key != desired.key
+    )
+    return all(record.fingerprint != desired.fingerprint for record in others)
 
 
 def _untouched_check(
@@ -318,20 +333,9 @@ def tools(spec: Environment, among: Collection[Key] | None = None) -> Mapping[st
     found: dict[str, str] = {}
     clusters = {c.name: c for c in spec.spec.clusters}
     for key, resource in flatten(spec):
-        if (among is None or key in among) and not _is_skipped(
+        if (among is None or key in among) and not is_skipped(
             resource.step, resource.stack, clusters[resource.cluster]
         ):
             for program in (one for leaf in resource.step.leaves() for one in leaf.programs()):
                 found.setdefault(program, str(key))
     return found
-
-
-def _is_skipped(step: Step, stack: str, cluster: Cluster) -> bool:
-    """Whether the step's `when` is already known to be false."""
-    known = {
-        "cluster": {"name": cluster.name, "properties": cluster.properties},
-        "stack": {"name": stack},
-    }
-    with suppress(NoCondition):  # validation reports it
-        return evaluate_when(step.when or "true", lambda text: render_static(text, known)) is False
-    return False

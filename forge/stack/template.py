@@ -4,6 +4,7 @@ The syntax is defined in forge/spec/expression.py. An undefined path fails the s
 anything.
 """
 
+import re
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING
@@ -24,9 +25,10 @@ from forge.spec.expression import (
 )
 from forge.spec.expression import evaluate_when as condition
 from forge.spec.fields import DEFAULT_ZONE
+from forge.spec.parser.nodes import Path
 from forge.spec.reuse.template_files import pieces
 from forge.spec.services import Service
-from forge.spec.typed_values import as_typed, for_chart, holds_text, whole_property
+from forge.spec.typed_values import Typing, as_typed, whole_property
 
 if TYPE_CHECKING:  # the model holds the step types, which use this module
     from forge.spec.model import Cluster, Environment
@@ -35,6 +37,8 @@ MAX_FIELD_BYTES = 8192
 """Size limit of a rendered step field. Longer content belongs in a file."""
 MAX_FILE_BYTES = 1024 * 1024
 """Size limit of a rendered file. A Kubernetes object is at most 1.5 MiB."""
+
+_PLACEHOLDER = re.compile(r"\x00([a-z0-9-]+)\x00[0-9a-f]+\x00")
 
 type Scope = Mapping[str, object]
 
@@ -65,7 +69,7 @@ def scope(
             for rendered, hash_ in facts.fingerprints.items()
         },
         "services": {name: {"address": address} for name, address in facts.addresses.items()},
-        "secrets": {name: {"sha256": hash_} for name, hash_ in facts.secrets.items()},
+        "secrets": {name: _Secret(name, hash_) for name, hash_ in facts.secrets.items()},
     }
     if cluster is not None:
         roots["cluster"] = {"name": cluster.name, "properties": cluster.properties}
@@ -98,6 +102,20 @@ class _Clusters(Mapping[str, object]):
 
     def __len__(self) -> int:
         return len(self._clusters)
+
+
+class _Secret(dict[str, str]):
+    """The template variable of a generated secret. No scope holds the secret's value."""
+
+    def __init__(self, name: str, hash_: str) -> None:
+        super().__init__(sha256=hash_)
+        self.placeholder = f"\0{name}\0{hash_}\0"
+
+
+def with_secret_values(text: str, read: Callable[[str], bytes]) -> bytes:
+    """Encode a text that was rendered `with_secrets`, with the values that *read* returns by name."""
+    pieces = _PLACEHOLDER.split(text)
+    return b"".join(read(piece) if index % 2 else piece.encode() for index, piece in enumerate(pieces))
 
 
 def _bundle(pem: str) -> dict[str, str]:
@@ -152,29 +170,34 @@ def _value[T](expression: Expression, values: Scope, convert: Callable[[object],
         raise TemplateFailed("FG0131", f"{shown} {no_text}", hint="select one of its fields") from None
 
 
-def render_deep(value: object, values: Scope) -> object:
-    """Render every string nested in a value. Mapping keys are not rendered."""
+def render_deep(value: object, values: Scope, *, with_secrets: bool = False) -> object:
+    """Render every string nested in a value. Mapping keys are not rendered.
+
+    With *with_secrets*, `{{ secrets.NAME }}` becomes a placeholder for `with_secret_values`.
+    """
     if isinstance(value, str):
-        return render(value, values)
+        return render(value, values, to_text=_text_or_placeholder if with_secrets else as_text)
     if isinstance(value, Mapping):
-        return {key: render_deep(inner, values) for key, inner in value.items()}
+        return {key: render_deep(inner, values, with_secrets=with_secrets) for key, inner in value.items()}
     if isinstance(value, (list, tuple)):
-        return [render_deep(inner, values) for inner in value]
+        return [render_deep(inner, values, with_secrets=with_secrets) for inner in value]
     return value
 
 
-def render_typed(value: object, values: Scope, *, is_text: bool = False) -> object:
-    """Render a chart's values. A property or item that is a whole value keeps its type, unless *is_text*."""
+def _text_or_placeholder(value: object) -> str:
+    return value.placeholder if isinstance(value, _Secret) else as_text(value)
+
+
+def render_typed(value: object, values: Scope, typing: Typing, path: Path = ()) -> object:
+    """Render a chart's values or a patch. *typing* gives a whole property or item its type."""
     if isinstance(value, Mapping):
-        return {
-            key: render_typed(one, values, is_text=is_text or holds_text(key)) for key, one in value.items()
-        }
+        return {key: render_typed(one, values, typing, (*path, key)) for key, one in value.items()}
     if isinstance(value, (list, tuple)):
-        return [render_typed(one, values, is_text=is_text) for one in value]
+        return [render_typed(one, values, typing, (*path, index)) for index, one in enumerate(value)]
     if not isinstance(value, str):
         return value
     if whole := whole_property(value):
-        found = _value(whole, values, lambda found: for_chart(found, is_text=is_text))
+        found = _value(whole, values, lambda found: typing(found, path))
         if found is not None:
             return found
     return render(value, values, to_text=as_typed)

@@ -14,6 +14,7 @@ from pathlib import Path
 from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import LocatedLab, require_running
 from forge.app.live_services import observe_services
+from forge.app.logs.custom_resources import custom_kinds, custom_resources
 from forge.app.secrets import add_cluster_secrets, add_service_values, lab_secrets, local_secrets
 from forge.app.status import status
 from forge.app.systems import system_of
@@ -173,6 +174,9 @@ def _collect(lab: LocatedLab, tail: int) -> LogBundle:
                         _collect_namespace(bundle, adapters.kube(cluster), namespace, folder, tail)
             with bundle.part(f"the nodes and applied objects of cluster {cluster}"):
                 _collect_cluster(bundle, adapters, state, cluster, tail)
+            if any(key.kind == "step" and key.cluster == cluster for key in state.resources):
+                with bundle.part(f"the custom resources of cluster {cluster}"):
+                    _collect_custom_resources(bundle, adapters, state, cluster)
     return bundle
 
 
@@ -201,6 +205,22 @@ def _collect_cluster(bundle: LogBundle, adapters: Adapters, state: State, cluste
             )
     if by_step:
         bundle.files[f"clusters/{cluster}/objects.json"] = by_step
+
+
+def _collect_custom_resources(bundle: LogBundle, adapters: Adapters, state: State, cluster: str) -> None:
+    """Add a cluster's custom resources. In an existing cluster, only those of the lab and its namespaces."""
+    require_running(state, cluster)
+    kube = adapters.kube(cluster)
+    add_cluster_secrets(bundle.known, kube, namespaces(adapters, state, cluster))
+    is_shared = adapters.clusters.driver(cluster) is Driver.EXISTING
+    own = {ref.uid for record in state.resources.values() for ref in record.objects}
+    for kind, has_namespace in custom_kinds(kube).items():
+        with bundle.part(path := f"clusters/{cluster}/custom-resources/{kind}.json"):
+            spaces = state.used_namespaces(cluster) if is_shared and has_namespace else [""]
+            if found := custom_resources(
+                kube, kind, spaces, own if is_shared and not has_namespace else None
+            ):
+                bundle.files[path] = found
 
 
 def _object_state(kube: Kube, ref: ObjectRef) -> Object:

@@ -10,14 +10,13 @@ from forge.app.observed import ObservedState
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.restart_steps import restart_steps
 from forge.errors import UsageError
-from forge.plan.diff import DIFFERS, RUNS_UNDO, diff
-from forge.plan.resources import ClusterResource, Driver, StepResource
+from forge.plan.diff import RUNS_UNDO, diff
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.restarts.planning import RestartTrigger
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
 from forge.stack.changes.losses import declared_outputs
 from forge.stack.changes.overlaps import StepOverlaps
-from forge.stack.changes.retyped import RETYPED, was_applied_as_text
 from forge.stack.changes.step_drift import steps_of
 from forge.stack.objects.cluster_view import ClusterView
 
@@ -71,8 +70,6 @@ def plan_changes(
     for change in changes:
         if change.key in replaced:
             final.append(Change(Verb.REPLACE, change.key, _REQUESTED))
-        elif change.cause == DIFFERS and _is_retyped(desired[change.key], observed[change.key], live):
-            final.append(replace(change, cause=RETYPED))
         elif change.cause.endswith(RUNS_UNDO) and _keeps_its_undo(change.key, changes, desired, live):
             final.append(replace(change, cause=_MOVED))
         elif change.key in hooked:
@@ -95,13 +92,6 @@ def _keeps_its_undo(
         return False
     undos = {output for output in live.recorded[removed].outputs if output.is_undo}
     return undos <= declared_outputs(next(iter(steps.values())).cluster_steps())
-
-
-def _is_retyped(desired: Desired, found: Observed, live: ObservedState) -> bool:
-    step = desired.resource
-    return isinstance(step, StepResource) and was_applied_as_text(
-        step, found.fingerprint or "", live.lab.files
-    )
 
 
 class _Clusters:

@@ -147,7 +147,7 @@ class Executor:
         try:
             yield
         except DeletionRefused as rejection:
-            self._journal.mark_refused(key, rejection.name)
+            self._journal.mark_refused(key, rejection.names)
             raise
 
     def _remove(self, key: Key, progress: Progress, cancel: Cancel) -> None:

@@ -1,28 +1,51 @@
-"""Notice that `up` itself has moved a captured address, as when a tool makes its Service again.
+"""Find the steps that `up` itself has outdated, so that a further pass can repair them.
 
-The plan could not know that, so the readers of the capture need a second pass.
+A plan cannot know that a tool will make its Service again, that a ServiceAccount will get a new UID, or that
+the source of a copy will change.
 """
 
 from dataclasses import replace
 
 from forge.app.reconcile.prepare import PreparedPlan
+from forge.errors import Unhealthy
 from forge.plan.reports.run import RunOutcome
-from forge.plan.values import Plan
+from forge.plan.resources import StepResource
+from forge.plan.values import Key, Plan
 from forge.threads import IMPORT_LOCK
 
 
-def has_moved_a_capture(prepared: PreparedPlan, applied: Plan) -> bool:
-    """Whether steps have run, and a captured address or port now differs from its record."""
+def outdated_steps(prepared: PreparedPlan, applied: Plan) -> dict[Key, str]:
+    """Return the steps that a complete run has left outdated, each with the cause."""
     if not any(action.change.key.kind == "step" for action in applied.actions):
-        return False
+        return {}
     state = prepared.lab.store.read()
-    if state is None or not state.captures:
-        return False
+    if state is None:
+        return {}
     with IMPORT_LOCK:
         from forge.stack.changes.moved_captures import moved_captures
+        from forge.stack.changes.step_drift import edit_of
 
     adapters = prepared.factories.adapters(applied.runtime)
-    return any(moved_captures(name, state.resources, applied.desired, adapters) for name in state.captures)
+    outdated: dict[Key, str] = {}
+    for cluster in state.captures:
+        moved = moved_captures(cluster, state.resources, applied.desired, adapters)
+        outdated |= dict.fromkeys(moved, "its captured value has changed")
+    for key, desired in applied.desired.items():
+        if isinstance(desired.resource, StepResource) and (
+            cause := edit_of(desired.resource, adapters, only_rechecked=True)
+        ):
+            outdated[key] = cause
+    return outdated
+
+
+def never_settles(key: Key, cause: str) -> Unhealthy:
+    return Unhealthy(
+        "FG0883",
+        f"{key} does not stay as `up` leaves it",
+        why=f"{cause}, also after two repairs",
+        hint="find the step or controller that keeps changing it; for a capture, set `follow: false`",
+        changed=True,
+    )
 
 
 def as_one_run(first: tuple[Plan, RunOutcome], second: tuple[Plan, RunOutcome]) -> tuple[Plan, RunOutcome]:

@@ -22,10 +22,13 @@ def validate(flags: GlobalFlags) -> None:
     """Check forge.yaml and report every problem with its location."""
     from forge.host.files import LabFiles
     from forge.render.problems import problem_json, problems_text
+    from forge.spec.rules import chart_inputs
     from forge.stack.lint import lint_steps
 
     with session(flags) as (lab, console):
         loaded = lab.load()
+        if rejection := chart_inputs.rejection(loaded.file, loaded.warnings):
+            raise rejection
         console.annotate(loaded.warnings)
         if loaded.warnings and not console.is_json:
             console.progress(problems_text(loaded.warnings, coloured=console.err.coloured))

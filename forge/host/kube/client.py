@@ -248,6 +248,33 @@ class KubernetesClient:
         )
         return patched or {}
 
+    def patch_as(
+        self, ref: ObjectRef, change: Object | Sequence[Any], manager: str, *, dry_run: bool
+    ) -> Object:
+        resource = self._discovery.kind(ref.api_version, ref.kind)
+        if resource is None:
+            raise errors.unknown_kind(ref.api_version, ref.kind)
+
+        def send(form: str, ignore: Collection[int] = ()) -> Object | None:
+            return self._session.request(
+                "PATCH",
+                resource.path(ref.namespace, ref.name),
+                f"patch {ref}",
+                None if dry_run else RetryBudget(WRITE_BUDGET_S),
+                ignore=ignore,
+                retries_conflicts=False,  # the change may name a resourceVersion, which stays outdated
+                body=change,
+                content_type=f"application/{form}+json",
+                field_manager=manager,
+                dry_run="All" if dry_run else None,
+                query_params=[("fieldValidation", "Strict")],
+            )
+
+        if not isinstance(change, dict):
+            return send("json-patch") or {}
+        # A custom resource answers 415, "unsupported media type".
+        return send("strategic-merge-patch", ignore=(415,)) or send("merge-patch") or {}
+
     def token(self, namespace: str, service_account: str, lifetime_s: float) -> str:
         action = f"create a token for ServiceAccount {namespace}/{service_account}"
         path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{service_account}/token"

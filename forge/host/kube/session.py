@@ -100,6 +100,7 @@ class ApiSession:
         *,
         ignore: Collection[int] = (),
         source: str = "",
+        retries_conflicts: bool = True,
     ) -> T | None:
         """Run an idempotent *operation*, retrying transient failures. Return None for a status in *ignore*.
 
@@ -123,7 +124,9 @@ class ApiSession:
                 return result
             if failure.status == 401 and not renewed and self._renew(client):
                 renewed = True
-            elif not (failure.is_transient and budget.back_off(attempt, failure)):
+            elif (failure.status == 409 and not retries_conflicts) or not (
+                failure.is_transient and budget.back_off(attempt, failure)
+            ):
                 break
         if failure.is_transient and budget.cancel.is_set():
             raise self.interrupted(action)
@@ -140,6 +143,7 @@ class ApiSession:
         *,
         accept: str = "application/json",
         ignore: Collection[int] = (404,),
+        retries_conflicts: bool = True,
         **options: Any,
     ) -> dict[str, Any] | None:
         """Send an API request with retries, and return its JSON response, or None for a status in *ignore*.
@@ -151,7 +155,7 @@ class ApiSession:
             headers = {"Accept": accept}
             return self.parse(client.request(method, path, header_params=headers, serialize=False, **options))
 
-        return self.call(action, send, budget, ignore=ignore)
+        return self.call(action, send, budget, ignore=ignore, retries_conflicts=retries_conflicts)
 
     def list(self, path: str, action: str, budget: RetryBudget | None = None, **options: Any) -> list[Any]:
         """List an API collection, following all pages, and return its items. A 404 gives an empty list."""

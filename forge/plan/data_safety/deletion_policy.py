@@ -52,9 +52,9 @@ class DeletionRefused(UsageError):
     The next plan names that data, so that `up --delete-data` can then delete it.
     """
 
-    def __init__(self, name: str, what: str, why: str, hint: str) -> None:
-        super().__init__("FG0874", what, why=why, hint=hint)
-        self.name = name
+    def __init__(self, names: Collection[str], what: str, why: str, hint: str, code: str = "FG0874") -> None:
+        super().__init__(code, what, why=why, hint=hint)
+        self.names = names
 
 
 class DeletionPolicy(Frozen):
@@ -120,6 +120,10 @@ class DeletionPolicy(Frozen):
         is_in_replaced_cluster = key.cluster is not None and str(Key("cluster", key.cluster)) in self.replaced
         return self.deletes_data or str(key) in self.replaced or is_in_replaced_cluster
 
+    def accepts(self, cluster: str, names: Collection[str]) -> bool:
+        """Whether the plan has listed all of these losses in a cluster, and the user has accepted them."""
+        return all((cluster, name) in self.accepted for name in names)
+
     def accepts_loss_of(self, key: Key) -> bool:
         """Whether the command may delete this resource whatever data it holds."""
         is_accepted = (key.cluster, str(key)) in self.accepted or str(key) in self.replaced
@@ -145,7 +149,7 @@ class DeletionPolicy(Frozen):
             return
         what = "`up` has found more data than its plan listed" if self.deletes_data else self._what
         why = f"{deletion.name} would be deleted or replaced"
-        raise DeletionRefused(deletion.name, what, why, self._hint(needs_flag=True))
+        raise DeletionRefused([deletion.name], what, why, self._hint(needs_flag=True))
 
     @property
     def _what(self) -> str:

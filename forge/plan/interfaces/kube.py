@@ -1,7 +1,7 @@
 """Interface to the Kubernetes API of one cluster."""
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from typing import Protocol
+from typing import Any, Protocol
 
 from forge.errors import OperationFailed
 from forge.frozen import Frozen
@@ -171,6 +171,15 @@ class Kube(Protocol):
         self, api_version: str, kind: str, namespace: str, name: str, change: Object, *, sub: str = ""
     ) -> Object:
         """Merge-patch the object, or a subresource such as `scale`, and return the result."""
+        ...
+
+    def patch_as(
+        self, ref: ObjectRef, change: Object | Sequence[Any], manager: str, *, dry_run: bool
+    ) -> Object:
+        """Patch an object as `kubectl patch` does, and return the result. An unknown field is an error.
+
+        A list is a JSON patch. A mapping is a strategic patch, or a merge patch if the kind has none.
+        """
         ...
 
     def token(self, namespace: str, service_account: str, lifetime_s: float) -> str:

@@ -5,6 +5,7 @@ import re
 from base64 import b64decode, b64encode
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from typing import cast
 
 from forge.frozen import Frozen
 from forge.plan.objects import Object, ObjectRef
@@ -74,6 +75,30 @@ def field_changes(before: Object, after: Object, secrets: Collection[str]) -> tu
             values = [None if value is None else MASK for value in values]
         changes.append(FieldChange(path, *values))
     return tuple(changes)
+
+
+def masked_manifest(live: Object) -> Object:
+    """Return a whole object without its bookkeeping, and with the values masked that a plan would mask."""
+    metadata = {key: value for key, value in live["metadata"].items() if key != "managedFields"}
+    whole = {
+        **live,
+        "metadata": metadata
+        | {key: one for key, one in _content(live)["metadata"].items() if key in metadata},
+    }
+    masked = without_secrets(whole, ("object",))
+    # The status is why the object is wanted. Its messages may well say "secret:", and quote none.
+    return {
+        key: one if key == "status" else _without_credentials(one)
+        for key, one in cast("Object", masked).items()
+    }
+
+
+def _without_credentials(value: object) -> object:
+    if isinstance(value, dict):
+        return {key: _without_credentials(one) for key, one in value.items()}
+    if isinstance(value, list):
+        return list(map(_without_credentials, value))
+    return MASK if isinstance(value, str) and contains_secret(value, ()) else value
 
 
 def _is_doubtful_argument(path: str, leaves: Mapping[str, object]) -> bool:

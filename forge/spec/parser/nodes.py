@@ -4,6 +4,7 @@ Lines and columns start at 1. An alias shares its anchor's node object.
 """
 
 import re
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 
 from forge.frozen import Frozen
@@ -36,6 +37,7 @@ class ScalarNode:
     Attributes:
         plain: True if the scalar was unquoted, so that its type was inferred from `text`.
         written: The scalar's text before `${env:NAME}` inputs were substituted, or None if it had none.
+        is_typed_input: True if the whole scalar is an input that declares its type.
     """
 
     span: Span
@@ -44,6 +46,7 @@ class ScalarNode:
     weight: int = 1
     written: str | None = None
     text: str = ""
+    is_typed_input: bool = False
 
 
 @dataclass(slots=True, eq=False)
@@ -93,9 +96,32 @@ def with_spelled_floats(node: Node) -> Node:
         return replace(node, entries={key: with_spelled_floats(one) for key, one in node.entries.items()})
     if isinstance(node, ListNode):
         return replace(node, items=list(map(with_spelled_floats, node.items)))
-    if isinstance(node.value, float):
+    if type(node.value) is float:
         return replace(node, value=SpelledFloat.of(node.value, node.text))
     return node
+
+
+def scalars_in(node: Node | None, path: Path = ()) -> Iterator[tuple[Path, ScalarNode]]:
+    """Yield each scalar at or below a node, with its path."""
+    if isinstance(node, MapNode):
+        for key, value in node.entries.items():
+            yield from scalars_in(value, (*path, key))
+    elif isinstance(node, ListNode):
+        for index, item in enumerate(node.items):
+            yield from scalars_in(item, (*path, index))
+    elif node is not None:
+        yield path, node
+
+
+def with_scalars(node: Node, change: Callable[[ScalarNode, Path], ScalarNode], path: Path = ()) -> Node:
+    """Return a tree with *change* applied to each scalar. Only the nodes above a changed one are copied."""
+    if isinstance(node, MapNode):
+        entries = {key: with_scalars(value, change, (*path, key)) for key, value in node.entries.items()}
+        return node if entries == node.entries else replace(node, entries=entries)
+    if isinstance(node, ListNode):
+        items = [with_scalars(item, change, (*path, index)) for index, item in enumerate(node.items)]
+        return node if items == node.items else replace(node, items=items)
+    return change(node, path)
 
 
 def kind_of(node: Node) -> str:

@@ -48,6 +48,12 @@ def without_secrets(
         below = {key: secret or _is_secret(key, path, hides, is_secret_step=is_secret_step) for key in value}
         if "value" in value and secrecy_of(str(value.get("name"))) >= hides:  # a variable, as in a pod
             below["value"] = True
+        if value.get("kind") == "Secret":  # a custom resource or a chart's values may wrap one
+            below |= dict.fromkeys(below.keys() & {"data", "stringData"}, True)
+        if value.get("type") == "patch" and str(value.get("resource")).lower().startswith("secret"):
+            below["patch"] = True
+        if "op" in value and "value" in value and secrecy_of(str(value.get("path"))) >= hides:  # a JSON patch
+            below["value"] = True
         if path[:2] == ("spec", "inputs") and value.get("secret") is False:
             below["default"] = False
         return {

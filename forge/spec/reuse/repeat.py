@@ -95,7 +95,10 @@ class Repeater:
             node, done = self._list(words[1], span, depth + 1), 2
         else:
             name = "".join(words[1:2])
-            help_ = did_you_mean(name, self._written) or "declare it under spec.lists"
+            help_ = (
+                did_you_mean(name, self._written)
+                or "declare it under spec.lists; a `for-each` step loops over a cluster's property"
+            )
             raise ReuseError("FG0152", f'there is no list "{name}"', span, help_, ".".join(words))
         for word in words[done:]:
             inner = child(node, int(word) if re.fullmatch(r"[0-9]{1,9}", word) else word)

@@ -7,7 +7,7 @@ reads.
 from collections.abc import Iterator
 
 from forge.frozen import Frozen
-from forge.spec.expression import bound_expressions
+from forge.spec.expression import bound_expressions, parse
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path, dotted
 from forge.spec.problems import Problem
@@ -117,6 +117,20 @@ def secrets_stay_out_of_arguments(
     for path, name in exposed.items():
         message = f"{name} is secret, and a command's arguments are visible to other processes"
         yield source.warning("FG0171", message, path, help="pass it in env or stdin")
+
+
+def secret_data_is_not_encoded_twice(
+    _: Environment, source: Source, found: TemplateAnalysis
+) -> Iterator[Problem]:
+    """Report a Secret's entry whose whole value is a capture of another Secret's `data`, which is base64."""
+    encoded = {leaf.path for leaf in found.leaves if leaf.step.captures_base64()}
+    for need in capture_uses(found):
+        is_whole = need.use.may_read_secrets and len(list(parse(need.use.text.strip()))) == 1
+        if is_whole and any(producer.path in encoded for producer in need.producers):
+            message = f"{need.name} is base64 already, and this step would encode it again"
+            cluster = need.producers[0].instance.cluster
+            help_ = f"copy the Secret with `from: {{cluster: {cluster}, namespace: NAMESPACE, name: NAME}}`"
+            yield source.problem("FG0137", message, need.use.path, help=help_)
 
 
 def capture_uses(found: TemplateAnalysis) -> Iterator[CaptureUse]:

@@ -13,7 +13,8 @@ from forge.spec.images import Build
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
-from forge.spec.rules.walk import all_leaf_steps, field_path
+from forge.spec.rules.template_uses import is_skipped
+from forge.spec.rules.walk import all_steps, field_path
 from forge.spec.services import Service
 from forge.spec.source import Source
 from forge.spec.stacks import StepType
@@ -94,7 +95,7 @@ def used_paths(environment: Environment) -> Iterator[PathReference]:
     spec = environment.spec
     for index, service in enumerate(spec.services):
         yield from _service_paths(service, ("spec", "services", index))
-    for path, step in all_leaf_steps(environment):
+    for path, step in _steps_that_may_run(environment):
         yield from _step_paths(step, path)
     for index, cluster in enumerate(spec.clusters):
         if cluster.kubeconfig is not None:
@@ -144,6 +145,17 @@ def _service_paths(service: Service, path: Path) -> Iterator[PathReference]:
             yield PathReference((*path, "restartOnChange", index), file)
     for index, file in enumerate(service.env_file):
         yield PathReference((*path, "envFile", index), file, text=True)
+
+
+def _steps_that_may_run(environment: Environment) -> Iterator[tuple[Path, StepType]]:
+    """Yield every step, except those that a `when` skips in each cluster that has their stack."""
+    skipped = []
+    for path, step in all_steps(environment):
+        clusters = [cluster for cluster in environment.spec.clusters if path[2] in cluster.stacks]
+        if step.when and clusters and all(is_skipped(step, str(path[2]), cluster) for cluster in clusters):
+            skipped.append(path)
+        if isinstance(step, StepType) and not any(path[: len(outer)] == outer for outer in skipped):
+            yield path, step
 
 
 def _step_paths(step: StepType, path: Path) -> Iterator[PathReference]:

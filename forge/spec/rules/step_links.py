@@ -81,22 +81,50 @@ class _NoFiles:
 def after_links(environment: Environment) -> Iterator[Link]:
     """Yield the dependencies from stacks' `after`: the first step waits for each named stack's last step."""
     stacks = environment.spec.stacks
-    ends: dict[str, dict[str, StepId]] = {}
-    for cluster in environment.spec.clusters:
-        for position, name in enumerate(cluster.stacks):
-            if name in stacks and stacks[name].steps:
-                last = StepId(cluster.name, position, len(stacks[name].steps) - 1)
-                for spelling in (name, f"{cluster.name}/{name}"):
-                    ends.setdefault(spelling, {})[cluster.name] = last
-    names = {cluster.name: cluster.stacks for cluster in environment.spec.clusters}
+    ends = _StackEnds(environment)
     for step in (step for step in step_ids(environment) if not step.number):
-        name = names[step.cluster][step.position]
-        for index, entry in enumerate(stacks[name].after):
-            # A stack that several clusters share may name itself on one cluster, to run there first. On that
-            # cluster it must not wait for itself.
-            if entry != f"{step.cluster}/{name}":
-                for end in ends.get(entry, {}).values():
+        for position in range(step.position, -1, -1):
+            name = ends.names[step.cluster][position]
+            # The first step also waits in place of the empty stacks just before its own.
+            if name not in stacks or (position != step.position and stacks[name].steps):
+                break
+            for index, entry in enumerate(stacks[name].after):
+                for end in ends.named(entry, f"{step.cluster}/{name}", set()):
                     yield Link(step, end, ("spec", "stacks", name, "after", index), "runs after")
+
+
+class _StackEnds:
+    """Finds the last steps of stacks. An empty stack stands for the steps that it would wait for."""
+
+    def __init__(self, environment: Environment) -> None:
+        self._stacks = environment.spec.stacks
+        self.names = {cluster.name: cluster.stacks for cluster in environment.spec.clusters}
+        self._places: dict[str, dict[str, int]] = {}
+        for cluster, names in self.names.items():
+            for position, name in enumerate(names):
+                for spelling in (name, f"{cluster}/{name}"):
+                    self._places.setdefault(spelling, {})[cluster] = position
+
+    def named(self, entry: str, waiting: str, seen: set[tuple[str, int]]) -> Iterator[StepId]:
+        """Yield the ends of the stacks that an entry of `after` names, for the stack *waiting*."""
+        # A stack that several clusters share may name itself on one cluster, to run there first. On that
+        # cluster it must not wait for itself.
+        if entry != waiting:
+            for cluster, position in self._places.get(entry, {}).items():
+                yield from self._at(cluster, position, seen)
+
+    def _at(self, cluster: str, position: int, seen: set[tuple[str, int]]) -> Iterator[StepId]:
+        name = self.names[cluster][position]
+        if position < 0 or (cluster, position) in seen or name not in self._stacks:
+            return
+        seen.add((cluster, position))
+        stack = self._stacks[name]
+        if stack.steps:
+            yield StepId(cluster, position, len(stack.steps) - 1)
+            return
+        yield from self._at(cluster, position - 1, seen)
+        for entry in stack.after:
+            yield from self.named(entry, f"{cluster}/{name}", seen)
 
 
 def file_writers(leaves: Iterable[LeafUse]) -> Writers:
@@ -126,6 +154,31 @@ def file_links(leaves: Iterable[LeafUse], writers: Writers) -> Iterator[Link]:
                 for source in [s for s in own if s < step] if own else writers.get(file, ()):
                     is_certain = one.IS_PATH and file == name
                     yield Link(step, source, (*leaf.path, *one.field), f"reads {file} from", is_certain)
+
+
+def copy_links(leaves: Sequence[LeafUse]) -> Iterator[tuple[LeafUse, str, list[StepId]]]:
+    """Yield each step with `from`, the cluster that it copies from, and the steps that may make its source.
+
+    A source that a manifest, a chart or a controller makes has no known step. The copy then polls for it.
+    """
+
+    def named(leaf: LeafUse, name: str | None = None) -> tuple[str, str | None]:
+        return leaf.step.type, render_static(name or getattr(leaf.step, "name", ""), leaf.scope)
+
+    copies = [(leaf, origin) for leaf in leaves if (origin := leaf.step.copied_from())]
+    if not copies:
+        return
+    makers: dict[object, list[StepId]] = {}
+    for leaf in leaves:
+        makers.setdefault((leaf.instance.cluster, named(leaf)), []).append(step_at(leaf.instance, leaf.path))
+    for leaf, origin in copies:
+        own = step_at(leaf.instance, leaf.path)
+        cluster = render_static(origin.cluster or own.cluster, leaf.scope) or own.cluster
+        yield (
+            leaf,
+            cluster,
+            [step for step in makers.get((cluster, named(leaf, origin.name)), ()) if step != own],
+        )
 
 
 def kubeconfig_writers(environment: Environment, writers: Writers) -> dict[str, Sequence[StepId]]:

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from forge.spec.model import Environment
+from forge.spec.parser.nodes import at, scalars_in
 from forge.spec.problems import Problem
 from forge.spec.rules.captures import capture_uses
 from forge.spec.rules.graph import find_cycles
@@ -36,13 +37,36 @@ def stacks_run_after_applied_ones(environment: Environment, source: Source) -> I
         for index, entry in enumerate(stacks[name].after):
             path = ("spec", "stacks", name, "after", index)
             if entry not in applied:
+                if (awaited := entry.rpartition("/")[2]) not in applied and _is_of_repeated_cluster(
+                    awaited, source
+                ):
+                    continue
                 cluster, slash, stack = entry.rpartition("/")
                 subject = f'no cluster "{cluster}"' if slash else "no cluster"
                 message = f'{subject} uses a stack "{stack}"'
                 yield source.problem("FG0121", message, path, help=did_you_mean(entry, applied))
-            elif empty := [one for one in (name, applied[entry]) if one in stacks and not stacks[one].steps]:
+            elif empty := [one for one in (name, applied[entry]) if _has_no_steps(one, environment, source)]:
                 message = f'`after` orders steps, and the stack "{empty[0]}" has none'
                 yield source.problem("FG0105", message, path, help="add a step to it, or remove this entry")
+
+
+def _is_of_repeated_cluster(stack: str, source: Source) -> bool:
+    """Whether a cluster with `repeat` lists the stack. Its list may be empty, and then no cluster has it."""
+    for document in source.documents.values():
+        for path, node in scalars_in(at(document.root, ("spec", "clusters"))):
+            is_listed = path[1:2] == ("stacks",) and node.value == stack
+            if is_listed and at(document.root, ("spec", "clusters", path[0], "repeat")):
+                return True
+    return False
+
+
+def _has_no_steps(stack: str, environment: Environment, source: Source) -> bool:
+    """Whether a stack is written without steps. One whose `repeat` has no items does not count."""
+    if stack not in environment.spec.stacks or environment.spec.stacks[stack].steps:
+        return False
+    return not any(
+        at(one.root, ("spec", "stacks", stack, "steps", 0, "repeat")) for one in source.documents.values()
+    )
 
 
 def steps_have_no_cycles(

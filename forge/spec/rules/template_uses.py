@@ -64,6 +64,7 @@ class TemplateUse:
         file: The template file that it comes from, or None for forge.yaml.
         lines_above: The number of lines above it in that file, if the text is only a part of the file.
         is_typed: True if the text is one property that keeps its type, and so may be a list or a mapping.
+        may_read_secrets: True if the text may hold the value of a generated secret.
     """
 
     path: Path
@@ -74,6 +75,7 @@ class TemplateUse:
     file: str | None = None
     lines_above: int = 0
     is_typed: bool = False
+    may_read_secrets: bool = False
 
 
 class Capture(Frozen):
@@ -300,8 +302,17 @@ class _StackWalker:
         for at, text in templated_fields(step, path):
             if "{{" in text and (not never or at[len(path)] == "when"):
                 is_typed = at[len(path)] in step.TYPED and whole_property(text) is not None
+                may_read = at[len(path)] in step.READS_SECRETS
                 self.found.uses.append(
-                    TemplateUse(at, text, scope, self.instance, self.order, is_typed=is_typed)
+                    TemplateUse(
+                        at,
+                        text,
+                        scope,
+                        self.instance,
+                        self.order,
+                        is_typed=is_typed,
+                        may_read_secrets=may_read,
+                    )
                 )
         # The step's `when` is false on this cluster, so the variables that its other fields read need not
         # exist there.
@@ -392,3 +403,11 @@ def render_static(text: str, scope: Scope) -> str | None:
     except TemplateSyntaxError, UndefinedPath, ValueError:
         return None
     return rendered
+
+
+def is_skipped(step: Step, stack: str, cluster: Cluster) -> bool:
+    """Whether the step's `when` is already known to be false."""
+    known = {**_cluster(cluster), "stack": {"name": stack}}
+    with suppress(NoCondition):  # validation reports it
+        return evaluate_when(step.when or "true", lambda text: render_static(text, known)) is False
+    return False

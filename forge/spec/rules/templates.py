@@ -7,8 +7,6 @@ import posixpath
 from collections.abc import Iterator
 from dataclasses import field, replace
 
-from pydantic.alias_generators import to_camel
-
 from forge.errors import Place
 from forge.frozen import Frozen
 from forge.spec.expression import (
@@ -24,7 +22,7 @@ from forge.spec.expression import (
     look_up,
 )
 from forge.spec.model import Environment
-from forge.spec.parser.nodes import Path, dotted
+from forge.spec.parser.nodes import Path, ScalarNode, at, dotted
 from forge.spec.parser.text import lines_of
 from forge.spec.problems import Excerpt, Problem, Severity
 from forge.spec.rules.template_uses import MAX_STEPS, TemplateAnalysis, TemplateUse, certificate_names
@@ -56,7 +54,11 @@ def templates_are_in_rendered_fields(environment: Environment, source: Source) -
     help_ = "templates are rendered in steps, in args and env of services, and in sans of leaves"
     names = dict(certificate_names(environment))
     for path, text in _unrendered(environment):
-        if "{{" in text and "}}" in text and path not in names and not source.is_from_compose(path):
+        if "{{" not in text or path in names or source.is_from_compose(path):
+            continue
+        node = at(source.root, source.original(path))
+        written = node.written if isinstance(node, ScalarNode) and node.written else text
+        if "{{" in written and "}}" in written:  # braces in an input's value are text
             yield source.problem("FG0130", "this field does not support templates", path, help=help_)
 
 
@@ -76,10 +78,10 @@ def _unrendered(environment: Environment) -> Iterator[tuple[Path, str]]:
             ):
                 yield path, text
     for path, step in all_steps(environment):
-        rendered = {to_camel(name) for name in (*type(step).TEMPLATED, "when", "steps")}
-        for at, text in texts(step, path):
-            if at[len(path)] not in rendered:
-                yield at, text
+        rendered = {step.key_of(name) for name in (*type(step).TEMPLATED, "when", "steps")}
+        for place, text in texts(step, path):
+            if place[len(path)] not in rendered:
+                yield place, text
 
 
 def template_paths_resolve(
@@ -106,7 +108,7 @@ def for_each_lists_are_valid(_: Environment, source: Source, found: TemplateAnal
     for problem in found.for_each_problems:
         clusters.setdefault((problem.path, problem.reason), []).append(problem.cluster)
     for (path, reason), where in clusters.items():
-        help_ = "make it a list under clusters[].properties"
+        help_ = "make it a list under clusters[].properties; for spec.lists, use `repeat: x in lists.NAME`"
         yield source.problem("FG0135", f"{_subject(where)} {reason}", path, help=help_)
 
 
@@ -140,7 +142,13 @@ def _check_path(
     try:
         value = look_up(expression.words, use.scope)
         is_passed_whole = use.is_typed and isinstance(value, (list, dict))
-        if value is not Unknown.LATER and not is_passed_whole:
+        is_secret = expression.words[0] == "secrets" and len(expression.words) == 2
+        if is_secret and not use.may_read_secrets:
+            help_ = "use it in the data of a secret step, mount .forge/secrets/<name>, or read its sha256"
+            yield _TemplateProblem(
+                "FG0131", f"{shown}: this field cannot hold a secret", help_, expression.start, shown
+            )
+        elif value is not Unknown.LATER and not is_passed_whole and not is_secret:
             as_text(value)
     except UndefinedPath as absent:
         yield _undefined_path(expression, absent, use, environment)
@@ -167,8 +175,10 @@ def _undefined_path(
     elif words[0] == "services" and depth == 1 and word in {s.name for s in environment.spec.services}:
         what, help_ = f'{shown}: "{word}" has no address on the lab network', "set network: environment on it"
     elif words[0] == "secrets" and depth == 2:
-        what = f"{shown}: templates can read only a secret's sha256"
-        help_ = "pass the value with a secret step, or mount .forge/secrets/<name>"
+        what = f"{shown}: a secret has only the field sha256"
+        help_ = (
+            f"write {{{{ secrets.{words[1]} }}}} in the data of a secret step, or mount .forge/secrets/<name>"
+        )
     elif depth == 1 or words[0] in ("certificates", "services", "clusters", "authorities"):
         what = f'{shown}: there is no "{".".join(words[: depth + 1])}"'
         help_ = help_ or f"known: {ROOTS[words[0]]}"
@@ -179,7 +189,10 @@ def _no_root(word: str, shown: str, use: TemplateUse) -> tuple[str, str]:
     if word in ROOTS and use.path[1] == "certificates":
         return f"{shown}: a certificate's name cannot read {word}", f"it can read {', '.join(use.scope)}"
     if word == "item":
-        return f"{shown}: item exists only inside a for-each step", "use it in the steps of a for-each"
+        return (
+            f"{shown}: item exists only inside a for-each step",
+            "use it in the steps of a for-each; `repeat: x in lists.NAME` names its own variable",
+        )
     if word == "lists":
         return (
             f"{shown}: spec.lists cannot be read here",

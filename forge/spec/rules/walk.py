@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Mapping
 
 from pydantic import BaseModel
-from pydantic.alias_generators import to_camel
 
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
@@ -40,7 +39,7 @@ def templated_fields(step: BaseStep, path: Path) -> Iterator[tuple[Path, str]]:
     `when` comes first. The steps inside a for-each are left out.
     """
     for name in ("when", *type(step).TEMPLATED):
-        yield from texts(getattr(step, name), (*path, to_camel(name)))
+        yield from texts(getattr(step, name), (*path, step.key_of(name)))
 
 
 def texts(value: object, path: Path) -> Iterator[tuple[Path, str]]:

@@ -15,7 +15,7 @@ from forge.plan.resources import StepResource
 from forge.stack.expand import RenderedStep, expand_step
 from forge.stack.template import Scope, TemplateFailed
 
-_UNHASHED_FIELDS = {"retries", "timeout", "interval", "when", "await_ready"}
+_UNHASHED_FIELDS = {"retries", "timeout", "interval", "when", "await_ready", "follow"}
 
 
 def fingerprint(resource: StepResource, files: Files, *, released: bool = False) -> str:

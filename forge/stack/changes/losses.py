@@ -66,8 +66,13 @@ def recorded_objects(record: Recorded) -> Iterator[Loss]:
 def recreated_objects(record: Recorded, kube: Kube) -> Iterator[Loss]:
     """Yield a data loss warning for each of a step's objects that `up --replace` deletes with its data.
 
-    An example is a StatefulSet whose volume claims are deleted with it.
+    An example is a StatefulSet whose volume claims are deleted with it. A chart's Secret counts too,
+    because the chart may generate its values anew.
     """
+    for ref in _deletable(record):
+        is_of_chart = bool(record.releases) or record.key.name.endswith("-kustomize")
+        if is_of_chart and ref.kind == "Secret" and not ref.name.startswith("sh.helm.release."):
+            yield Loss(str(ref), f"deletes {ref}, whose values may be generated anew")
     for ref in delete.with_data(_deletable(record), kube):
         if is_recreatable(ref):
             yield losses.object_loss(ref)

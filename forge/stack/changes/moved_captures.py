@@ -1,4 +1,4 @@
-"""Read the captured addresses and ports of Services again, to notice that a Service was made anew."""
+"""Read the captures that follow their object again, to notice that an address has changed."""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -36,7 +36,7 @@ def moved_captures(
         last = {rendered.step.capture_key(): rendered.step for rendered in rendered_so_far(steps[key])}
         for name, recorded in record.captures.items():
             with suppress(OperationFailed):  # a value that cannot be read now has not changed
-                value = last[name].current_address(view()) if name in last else ""
+                value = last[name].followed_value(view()) if name in last else ""
                 if value not in ("", recorded):
                     moved.setdefault(key, {})[name] = value
     return moved

@@ -38,6 +38,7 @@ class StepOverlaps:
         self._manifests: dict[Key, dict[Hashable, Object]] = {}
         self._writers: dict[Hashable, list[Key]] = defaultdict(list)
         self._followers: dict[Hashable, list[Key]] = defaultdict(list)
+        self._patchers: dict[Hashable, list[Key]] = defaultdict(list)
         self._editors: dict[str, list[Key]] = defaultdict(list)
         for key in declared:
             for edit in records[key].edits if key in records else ():
@@ -45,7 +46,10 @@ class StepOverlaps:
         for key, step in steps.items():
             for item in self._recorded(key):
                 self._writers[item].append(key)
-            for ref in (*view.deleted_by(step), *view.captured_by(step)):
+            patched = view.patched_by(step)
+            for item in identities(patched):
+                self._patchers[item].append(key)
+            for ref in (*view.deleted_by(step), *view.captured_by(step), *patched):
                 self._followers[view.namespaces.ref(ref).identity].append(key)
 
     def affected_by(self, key: Key, *, is_edited: bool) -> Iterator[Key]:
@@ -62,15 +66,31 @@ class StepOverlaps:
             is_last = self._position[key] == len(self._steps) - 1
             releases = inventory.releases if is_edited and not is_last else ()
             charted = [ObjectRef.of(one) for release in releases for one in self._view.chart(release) or ()]
-            deleted = self._view.deleted_by(step)
-            for item in declared | identities((*charted, *deleted)):
+            changed = (*charted, *self._view.deleted_by(step), *self._view.patched_by(step))
+            # An edited label also changes what later steps apply for that Namespace.
+            may_skip = not (is_edited and any(leaf.ADDS_LABELS for leaf in step.step.leaves()))
+            for item in declared | identities(changed):
                 later = (other for other in self._writers.get(item, ()) if self._is_later(other, key))
-                yield from (other for other in later if not self._is_identical(item, key, other))
-            yield from self._later_followers(key, (*inventory.refs, *charted))
+                yield from (
+                    other for other in later if not (may_skip and self._is_identical(item, key, other))
+                )
+            yield from self._later_followers(key, (*inventory.refs, *charted, *self._view.patched_by(step)))
+            if is_edited:
+                yield from self._up_to_a_patch(key, inventory.objects)
         for item in self._recorded(key) - declared:
             for other in self._writers.get(item, ()):
                 if other != key and not self._is_superseded(other, key, declared):
                     yield other
+
+    def _up_to_a_patch(self, key: Key, objects: Collection[Hashable]) -> Iterator[Key]:
+        """Yield the earlier steps of each object that is patched before the step *key* applies it.
+
+        Only running them all again shows which patched fields the edited step still overwrites.
+        """
+        for item in objects:
+            if patches := [other for other in self._patchers.get(item, ()) if self._is_later(key, other)]:
+                yield from patches
+                yield from (other for other in self._writers.get(item, ()) if self._is_later(key, other))
 
     def _linked_by_edits(self, key: Key, *, is_edited: bool) -> Iterator[Key]:
         """Yield the steps that must run with step *key*, because an `exec` command edits a step's objects.

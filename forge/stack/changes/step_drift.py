@@ -1,5 +1,6 @@
 """Decide which recorded resources of a running cluster were modified outside Forge."""
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -18,7 +19,9 @@ from forge.stack.helm.storage import last_revisions
 from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.objects.drift import is_helm_ref, observe_objects
 from forge.stack.objects.inventory import Identity, identities
+from forge.stack.objects.namespace_labels import is_namespace, lacks_labels
 from forge.stack.objects.other_labs import revisions
+from forge.stack.step import StepType
 
 
 def steps_of(cluster: str, desired: Mapping[Key, Desired]) -> dict[Key, StepResource]:
@@ -39,7 +42,7 @@ def check_drift(
     *,
     partial: bool = False,
     all_records: Iterable[Recorded] = (),
-    on_change: Callable[[Key, Collection[ObjectRef]], None] = lambda *_: None,
+    on_change: Callable[[Key, str], None] = lambda *_: None,
 ) -> Iterator[tuple[Key, Recorded]]:
     """Check a cluster's recorded resources for drift, and yield each key with its updated record.
 
@@ -51,7 +54,7 @@ def check_drift(
         partial: If True, manual edits to files and DNS zones do not count as drift, as for `service start`.
         all_records: The records of the whole lab, because a command may change the objects of another
             cluster.
-        on_change: Called with each step whose objects have drifted, and with those objects.
+        on_change: Called with each step that has drifted, and with the cause.
     """
     refs = {ref for record in records.values() for ref in record.objects}
     now = observe_objects(lab.kube(cluster), refs) if refs else {}
@@ -80,22 +83,26 @@ def check_drift(
         names = (ref.identity, replace(ref, name="").identity)
         return key in steps and any(deletions().get(name, -1) >= position[key] for name in names)
 
+    counts = Counter(
+        ref.identity for record in records.values() for ref in record.objects if is_namespace(ref)
+    )
+    # A command may have removed a label on purpose.
+    shared = {one for one, count in counts.items() if count > 1} - {identity for _, identity in edits}
     files = lab.files.within(ANY_ROOT)
     for key, record in records.items():
         last_written = {ref.identity: ref for ref in record.objects}
         changed = {ref for ref in last_written.values() if not is_intact(key, ref)}
         if any(map(is_helm_ref, changed)) and key in steps:
             changed -= _superseded(record, view().releases_after(steps[key]))
-        if changed:
-            on_change(key, changed)
+        is_current = not partial and key in steps and desired[key].fingerprint == record.fingerprint
+        if is_current:
+            last = [ref for one, ref in last_written.items() if one in shared and last_writer[one] == key]
+            changed.update(ref for ref in last if lacks_labels(key, ref, view(), records))
         intact = not changed
         written = all(files.exists(name) for kind, name in record.outputs if kind != "zone")
-        edited = (
-            not partial
-            and key in steps
-            and desired[key].fingerprint == record.fingerprint
-            and _is_edited(steps[key], lab)
-        )
+        edited = edit_of(steps[key], lab) if is_current else ""
+        if changed or edited:
+            on_change(key, _modified(changed) if changed else edited)
         if key in steps and not partial and _has_untracked_release(record, steps[key], view):
             yield key, replace(record, pending=True)
         elif intact and written and not edited:
@@ -134,9 +141,24 @@ def _superseded(record: Recorded, upgraded_later: Collection[HelmRelease]) -> se
     return superseded
 
 
-def _is_edited(resource: StepResource, lab: LabAdapters) -> bool:
-    """Whether a file or DNS zone differs from what the step writes, or its `unless` command fails."""
+def _modified(refs: Collection[ObjectRef]) -> str:
+    first, *others = sorted(map(str, refs))
+    return f"{StepType.DRIFT}: {first}" + (f" and {len(others)} more" if others else "")
+
+
+def edit_of(resource: StepResource, lab: LabAdapters, *, only_rechecked: bool = False) -> str:
+    """Return why a step's own check finds that it must run again, or "" if it does not.
+
+    A file or DNS zone may differ from what the step writes, or its `unless` command may fail.
+    """
+
+    def is_asked(step: StepType) -> bool:
+        return step.may_be_edited() and (step.IS_RECHECKED or not only_rechecked)
+
+    if not any(map(is_asked, resource.step.leaves())):
+        return ""
     with suppress(ForgeError):
-        if any(leaf.may_be_edited() for leaf in resource.step.leaves()):
-            return any(r.step.is_edited(r.sources(resource, lab, Event())) for r in expand_resource(resource))
-    return False
+        for rendered in expand_resource(resource):
+            if is_asked(rendered.step) and rendered.step.is_edited(rendered.sources(resource, lab, Event())):
+                return rendered.step.DRIFT
+    return ""

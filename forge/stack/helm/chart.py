@@ -1,5 +1,6 @@
 """Turn a helm step's chart and values into helm's arguments, and render the chart."""
 
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import field
@@ -30,6 +31,7 @@ class ChartOptions(Frozen):
     version: str | None
     values: Mapping[str, object] = field(repr=False)
     values_files: tuple[str, ...]
+    set_file: Mapping[str, str]
     plain_http: bool
     skip_crds: bool
 
@@ -75,6 +77,9 @@ def chart_arguments(options: ChartOptions, release: HelmRelease, sources: StepSo
     argv += ["--namespace", release.namespace, *transport]
     for path in options.values_files:
         argv += ["--values", str(sources.files.path(path))]
+    for key, path in options.set_file.items():
+        # helm splits this flag at commas.
+        argv += ["--set-file", f"{key}={re.sub(r'([,\\])', r'\\\1', str(sources.files.path(path)))}"]
     return ChartArguments(
         [*argv, "--values", _VALUES], files, bool(options.repo) and is_local(options.chart, sources.files)
     )

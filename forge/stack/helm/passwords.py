@@ -8,8 +8,8 @@ import base64
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 
-from forge.errors import OperationFailed, UsageError
-from forge.plan.data_safety.deletion_policy import FLAG
+from forge.errors import OperationFailed
+from forge.plan.data_safety.deletion_policy import FLAG, DeletionRefused
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import Object, ObjectRef
 from forge.stack.objects.string_data import with_data_only
@@ -97,6 +97,15 @@ def _certificates_and_keys(values: Collection[str]) -> set[str]:
     return found
 
 
+def is_accepted(task: StepTask, generated: Mapping[ObjectRef, list[str]]) -> bool:
+    """Whether the user has agreed to replace these values: the plan listed them, or the step is replaced."""
+    return task.recreate or task.context.deletions.accepts(task.cluster, _loss_names(generated))
+
+
+def _loss_names(generated: Mapping[ObjectRef, list[str]]) -> list[str]:
+    return [f"the value of {key} in {ref}" for ref, keys in generated.items() for key in keys]
+
+
 def rejection(
     task: StepTask,
     what: str,
@@ -104,7 +113,7 @@ def rejection(
     claims: Iterable[ObjectRef],
     values: str,
     discard: str,
-) -> UsageError:
+) -> DeletionRefused:
     """Return the error FG0880, which names the *generated* keys and the ways to go on.
 
     Args:
@@ -121,12 +130,13 @@ def rejection(
         pin = f"pin it: give the chart the present value, which `{show}` prints, in {values}"
     else:
         pin = f"the old value is gone: {discard}; if you know it, give it to the chart in {values}"
-    return UsageError(
-        "FG0880",
+    return DeletionRefused(
+        _loss_names(generated),
         f"{what}, to keep its data readable",
         why=f"the chart would generate {listed} anew, "
         f"while {', '.join(map(str, claims))} may still need the old value",
         hint=f"{pin}; "
         f"if it may always change, add `mayRegenerate: [{key}]` to the step; "
         f"to replace it once, run `{task.context.deletions.up_command} {FLAG}`",
+        code="FG0880",
     )

@@ -11,7 +11,6 @@ from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.plan.reports.run import VERBOSE_ONLY
-from forge.plan.values import Key
 from forge.stack.exec.commands import command_failed, kube_contexts
 from forge.stack.helm import kept_data, passwords, reinstall
 from forge.stack.helm.chart import ChartOptions, chart_arguments, render
@@ -138,10 +137,10 @@ def _check_passwords(
     dry_run: Callable[[], CommandResult],
     may_regenerate: Collection[str],
 ) -> CommandResult | None:
-    """Return None if helm may install or upgrade the release, or else the result that takes its place.
+    """Check that helm would replace no password that a volume still needs. Returns None if helm may run.
 
-    That is a failed dry run. It is a successful one if the upgrade would replace a password, and is skipped
-    because nothing in its stack has changed. Raises UsageError FG0880 if something has.
+    Otherwise a dry run is returned in place of helm's result: one that has failed, or a successful one if the
+    upgrade is skipped because nothing in its stack has changed. Raises FG0880 if something has.
     """
     history = revisions(release, task.kube)
     storage = kept_data.storage_of(release, task.kube)
@@ -176,7 +175,7 @@ def _check_passwords(
     if history and task.context.is_untouched():
         task.context.progress(f"release {release.name} is unchanged, and an upgrade would replace its Secret")
         return preview
-    if task.context.deletions.has_consent(Key.parse(task.key)):
+    if passwords.is_accepted(task, generated):
         return None
     what = f"helm release {release.namespace}/{release.name} was not {'upgraded' if history else 'installed'}"
     claims, discard = kept_data.claims_among(storage), kept_data.discard_advice(storage, task.cluster)
@@ -265,6 +264,8 @@ def _manual_upgrade(options: ChartOptions, release: HelmRelease) -> str:
         argv += ["--version", options.version]
     for path in options.values_files:
         argv += ["--values", path]
+    for key, path in options.set_file.items():
+        argv += ["--set-file", f"{key}={path}"]
     return shlex.join(argv)
 
 

@@ -41,6 +41,7 @@ class ClusterView:
         self._records = records
         self._cancel = cancel
         self._charts: dict[HelmRelease, Chart | None] = {}
+        self._namespaces: dict[tuple[str, int], dict[str, list[tuple[StepType, Object]]]] = {}
 
     @cached_property
     def namespaces(self) -> DefaultNamespaces:
@@ -161,6 +162,41 @@ class ClusterView:
 
     def deleted_by(self, resource: StepResource) -> list[ObjectRef]:
         return _known_refs(resource, lambda step: step.deleted_objects(self))
+
+    def patched_by(self, resource: StepResource) -> list[ObjectRef]:
+        if not any(leaf.PATCHES for leaf in resource.step.leaves()):
+            return []
+        return _known_refs(resource, lambda step: step.patched_objects(self))
+
+    @cached_property
+    def labelled_namespaces(self) -> frozenset[str]:
+        """The names of the Namespaces that `namespace` steps declare."""
+        labelling = [step for step in self.steps if any(leaf.ADDS_LABELS for leaf in step.step.leaves())]
+        names: set[str] = set()
+        for step in labelling:
+            names.update(
+                name
+                for name, parts in self.namespaces_of(step).items()
+                if any(part.ADDS_LABELS for part, _ in parts)
+            )
+        return frozenset(names)
+
+    def namespaces_of(self, step: StepResource) -> Mapping[str, list[tuple[StepType, Object]]]:
+        """Return the manifests of the Namespaces that a step applies, by name, as far as they are known."""
+        if (step.stack, step.index) not in self._namespaces:
+            found: dict[str, list[tuple[StepType, Object]]] = {}
+            for rendered in rendered_so_far(step):
+                if rendered.step.copied_from():
+                    continue
+                with suppress(ForgeError):
+                    for one in rendered.step.documents(rendered.sources(step, self.lab, self._cancel)):
+                        if (one.object["apiVersion"], one.object["kind"]) == ("v1", "Namespace"):
+                            manifest = self.namespaces.manifest(one.object)
+                            found.setdefault(manifest["metadata"]["name"], []).append(
+                                (rendered.step, manifest)
+                            )
+            self._namespaces[step.stack, step.index] = found
+        return self._namespaces[step.stack, step.index]
 
     def captured_by(self, resource: StepResource) -> list[ObjectRef]:
         return _known_refs(resource, lambda step: step.captured_objects(self))

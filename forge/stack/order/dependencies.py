@@ -233,7 +233,7 @@ def _add_template_edges(
                 keys = (Key("cluster", name),)
             case ("authorities", name, _):
                 keys = (Key("authority", name),)
-            case ("secrets", name, _):
+            case ("secrets", name, *_):
                 keys = (Key("secret", name),)
             case _:
                 keys = ()

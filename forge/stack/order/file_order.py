@@ -15,10 +15,12 @@ from forge.spec.rules.step_links import (
     Link,
     StepId,
     after_links,
+    copy_links,
     file_links,
     file_writers,
     kubeconfig_writers,
     leaves_of,
+    step_at,
     step_ids,
 )
 
@@ -62,6 +64,11 @@ class StepDependencies:
                 follows[key].add(source)
             else:
                 doubtful.append((key, source))
+        for leaf, cluster, makers in copy_links(self._leaves):
+            key = self._keys[step_at(leaf.instance, leaf.path)]
+            needs[key].add(Key("cluster", cluster))
+            follows[key].add(Key("cluster", cluster))
+            doubtful += [(key, self._keys[maker]) for maker in makers]
         for key, source in without_cycles(needs, doubtful):
             needs[key].add(source)
             follows[key].add(source)

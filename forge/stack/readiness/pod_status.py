@@ -1,7 +1,7 @@
 """Check a condition against a workload's pods, and collect the events and logs that explain a failure."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -25,6 +25,7 @@ from forge.stack.readiness.objects import has_pods
 
 _LOG_LINES = 20
 _EVENTS = 5
+_OBJECTS = 10
 
 
 @dataclass(slots=True)
@@ -78,7 +79,23 @@ class ConditionCheck:
         return WaitResult(WaitState.MET)
 
     def diagnostics(self) -> tuple[str, ...]:
-        return diagnostics(self.kube, self._objects, self._pods, self._result.pod if self._result else "")
+        pod = self._result.pod if self._result else ""
+        return (*_conditions(self._objects), *diagnostics(self.kube, self._objects, self._pods, pod))
+
+
+def _conditions(objects: Sequence[Object]) -> Iterator[str]:
+    """Yield a line for each condition of the first objects. An operator explains a failure there."""
+    for live in objects[:_OBJECTS]:
+        conditions = (live.get("status") or {}).get("conditions")
+        # A pod's events and log say more than its conditions.
+        if live["kind"] == "Pod" or not isinstance(conditions, list):
+            continue
+        for one in conditions:
+            if isinstance(one, dict):
+                words = [f"{one.get('type')}={one.get('status')}", one.get("reason"), one.get("message")]
+                yield f"condition of {ObjectRef.of(live)}: " + ": ".join(
+                    " ".join(str(word).split()) for word in words if word
+                )
 
 
 def _without_retried(workload: Object, pods: Sequence[Object]) -> Sequence[Object]:

@@ -11,7 +11,7 @@ from forge.durations import seconds
 from forge.errors import OperationFailed, Unhealthy
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import Object, ObjectRef
-from forge.spec.fields import Duration, Flag, Label, NonBlank
+from forge.spec.fields import Duration, Flag, NonBlank, StepLabel
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.redaction.values import MASK
@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 
 _SERVICE_NAMES = ("service", "services", "svc")
 _ADDRESS_OR_PORT = re.compile(r"\b(loadBalancer(IP)?|ingress|ip|clusterIPs?|externalIPs|ports?|nodePort)\b")
+_STATUS_ADDRESS = re.compile(r"\bstatus\W+(addresses|loadBalancer)\b")
+_SECRET_DATA = re.compile(r"\{?\$?(\.data|\[.data.\])[.\[][^{}]*\}?")
 _INGRESS = re.compile(r"(\bloadBalancer|\.)\.ingress\b")
 
 
@@ -43,7 +45,7 @@ class CaptureStep(WaitingStep):
 
     type: Literal["capture"] = Field(description="Capture a value from a resource.")
     resource: NonBlank = Field(description="Resource as kind/name.")
-    namespace: Label | None = Field(default=None, description="Namespace.")
+    namespace: StepLabel | None = Field(default=None, description="Namespace.")
     jsonpath: NonBlank = Field(description="JSONPath of the value, such as {.status.x}.")
     key: NonBlank = Field(description="Name of the value, without dots; for-each items may be part of it.")
     timeout: Duration = Field(default="5m", description="How long to wait for a value that is not empty.")
@@ -52,6 +54,12 @@ class CaptureStep(WaitingStep):
         default=False,
         exclude_if=not_,
         description="Keep the value out of the state and of output. One from a Secret always is.",
+    )
+    follow: Flag | None = Field(
+        default=None,
+        exclude_if=lambda follow: follow is None,
+        description="Read the value again at each `up`, `plan` and `status`, and update its readers. True by "
+        "default for a Service's address or port, `.status.addresses` and `.status.loadBalancer`.",
     )
 
     def inputs(self) -> Iterable[StepInput]:
@@ -84,12 +92,20 @@ class CaptureStep(WaitingStep):
         task.context.progress(f"{self.key} = {MASK if self.captures_secret() else found[0]}")
         return StepResult(captures={self.key: found[0]})
 
-    def current_address(self, view: ObjectLookup) -> str:
-        is_service = self.resource.partition("/")[0].lower() in _SERVICE_NAMES
-        if not is_service or not _ADDRESS_OR_PORT.search(self.jsonpath):
+    def followed_value(self, view: ObjectLookup) -> str:
+        if not (self._is_address() if self.follow is None else self.follow):
             return ""
         objects = view.find(self.resource, self.namespace)
         return self._value(self._path(self.type), objects) if objects else ""
+
+    def _is_address(self) -> bool:
+        if self._kind in _SERVICE_NAMES and _ADDRESS_OR_PORT.search(self.jsonpath):
+            return True
+        return bool(_STATUS_ADDRESS.search(self.jsonpath))
+
+    @property
+    def _kind(self) -> str:
+        return self.resource.partition("/")[0].lower().partition(".v1")[0]
 
     def _path(self, step_name: str) -> JsonPath:
         with IMPORT_LOCK:
@@ -111,6 +127,9 @@ class CaptureStep(WaitingStep):
         # Without an address, `http://{...ip}:8080` would still give some text.
         if _INGRESS.search(self.jsonpath) and all(map(_awaits_address, objects)):
             return ""
+        statuses = [one.get("status") or {} for one in objects]
+        if _STATUS_ADDRESS.search(self.jsonpath) and not any(map(_has_address, statuses)):
+            return ""
         whole: Object = objects[0] if "/" in self.resource else {"kind": "List", "items": list(objects)}
         return path.text(whole).strip()
 
@@ -126,6 +145,9 @@ class CaptureStep(WaitingStep):
         kind = self.resource.partition("/")[0].lower()
         return self.secret or "{{" in kind or kind.partition(".")[0] in ("secret", "secrets")
 
+    def captures_base64(self) -> bool:
+        return self._kind in ("secret", "secrets") and bool(_SECRET_DATA.fullmatch(self.jsonpath))
+
     def captured_objects(self, view: ObjectLookup) -> list[ObjectRef]:
         return view.resolve(self.resource, self.namespace)
 
@@ -139,3 +161,7 @@ class CaptureStep(WaitingStep):
 def _awaits_address(service: Object) -> bool:
     is_balanced = (service.get("spec") or {}).get("type") == "LoadBalancer"
     return is_balanced and not ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress")
+
+
+def _has_address(status: Object) -> bool:
+    return bool(status.get("addresses") or status.get("loadBalancer"))

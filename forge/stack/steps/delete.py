@@ -8,7 +8,7 @@ from pydantic import Field, model_validator
 
 from forge import delete
 from forge.plan.objects import ObjectRef, StepOutput
-from forge.spec.fields import Label, NonBlank, RelativePath, field_error
+from forge.spec.fields import NonBlank, RelativePath, StepLabel, field_error
 from forge.stack.directories import list_manifests
 from forge.stack.inputs import Manifests, StepInput
 from forge.stack.manifests import read
@@ -28,7 +28,7 @@ class DeleteStep(RunnableStep):
     type: Literal["delete"] = Field(description="Delete a resource.")
     resource: NonBlank | None = Field(default=None, description="Resource as kind/name.")
     path: RelativePath | None = Field(default=None, description="Manifest of the resources to delete.")
-    namespace: Label | None = Field(default=None, description="Namespace.")
+    namespace: StepLabel | None = Field(default=None, description="Namespace.")
 
     @model_validator(mode="after")
     def _one(self) -> Self:

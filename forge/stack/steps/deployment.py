@@ -7,7 +7,7 @@ from pydantic import Field
 
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef
-from forge.spec.fields import Integer, Label, NonBlank, Text
+from forge.spec.fields import Integer, NonBlank, StepLabel, Text
 from forge.spec.object_metadata import ObjectMetadata
 from forge.stack.apply import ApplyStep, document
 from forge.stack.inputs import StepInput
@@ -23,9 +23,9 @@ class DeploymentStep(ObjectMetadata, ApplyStep):
     TEMPLATED = ("image", "args", "labels", "annotations")
 
     type: Literal["deployment"] = Field(description="Create a single-container Deployment.")
-    name: Label = Field(description="Name of the Deployment and of its app label.")
+    name: StepLabel = Field(description="Name of the Deployment and of its app label.")
     image: NonBlank = Field(description="Image of the container.")
-    namespace: Label | None = Field(default=None, description="Namespace.")
+    namespace: StepLabel | None = Field(default=None, description="Namespace.")
     args: tuple[Text, ...] = Field(default=(), repr=False, description="Arguments of the container.")
     replicas: Annotated[Integer, Field(ge=0, le=1000)] = Field(
         default=1,

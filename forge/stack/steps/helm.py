@@ -15,7 +15,8 @@ from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.plan.interfaces.kube import FORBIDDEN, read_namespace
 from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
-from forge.spec.fields import Flag, Label, NonBlank, RelativePath, Text, field_error
+from forge.spec.fields import Flag, NonBlank, RelativePath, StepLabel, Text, field_error
+from forge.spec.typed_values import for_chart
 from forge.stack.directories import list_files
 from forge.stack.embedded_limits import unserved_kinds
 from forge.stack.exec.commands import kube_contexts
@@ -55,22 +56,27 @@ class HelmStep(DriftCheckedStep, RunnableStep):
     """Installs or upgrades a Helm release."""
 
     SHOWN = ("chart", "version")
-    TEMPLATED = ("chart", "version", "values", "repo", "values_files")
-    TYPED = ("values",)
+    TEMPLATED = ("chart", "version", "values", "repo", "values_files", "set_file")
+    TYPED = {"values": for_chart}  # noqa: RUF012 - a ClassVar of the base
     RERUNS = True
 
     type: Literal["helm"] = Field(description="Install or upgrade a Helm release.")
-    release: Label = Field(description="Name of the release.")
+    release: StepLabel = Field(description="Name of the release.")
     chart: NonBlank = Field(description="Local path, OCI reference, or name in a repository.")
     version: NonBlank | None = Field(
         default=None, description="Version of the chart; a local one needs none."
     )
-    namespace: Label | None = Field(default=None, description="Namespace, created if missing.")
+    namespace: StepLabel | None = Field(default=None, description="Namespace, created if missing.")
     values: Mapping[Text, Any] = Field(
         default_factory=dict, repr=False, description="Chart values; strings may use templates."
     )
     values_files: tuple[RelativePath, ...] = Field(
         default=(), exclude_if=not_, description="Values files; later ones and `values` take precedence."
+    )
+    set_file: Mapping[NonBlank, RelativePath] = Field(
+        default_factory=dict,
+        exclude_if=not_,
+        description="Values that are the content of a file, as key: path. It works as `--set-file` does.",
     )
     repo: Text | None = Field(
         default=None,
@@ -99,6 +105,8 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         yield _RepositoryChart(self.chart) if self.repo else _Chart(self.chart)
         for index, path in enumerate(self.values_files):
             yield _ValuesFile(path, ("valuesFiles", index))
+        for key, path in self.set_file.items():
+            yield _ValuesFile(path, ("setFile", key))
 
     def outputs(self) -> Mapping[str, StepOutput]:
         return {}
@@ -172,6 +180,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
             self.version,
             self.values,
             self.values_files,
+            self.set_file,
             self.plain_http,
             self.skip_crds,
         )

@@ -3,7 +3,7 @@
 import base64
 import json
 from collections.abc import Iterable, Mapping
-from typing import Literal, final
+from typing import Any, Literal, final
 
 from pydantic import Field
 
@@ -11,10 +11,12 @@ from forge.durations import seconds
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef, StepOutput
-from forge.spec.fields import Duration, Label, NonBlank, RelativePath
+from forge.spec.fields import Duration, NonBlank, RelativePath, StepLabel
 from forge.stack.inputs import StepInput
 from forge.stack.step import StepSources
 from forge.stack.task import RunnableStep, StepResult, StepTask
+
+_UNREADABLE = (IndexError, ValueError, KeyError, TypeError)
 
 
 @final
@@ -23,10 +25,12 @@ class KubeconfigStep(RunnableStep):
 
     SHOWN = ("target",)
     TEMPLATED = ("target",)
+    DRIFT = "its token belongs to a ServiceAccount that was deleted"
+    IS_RECHECKED = True
 
     type: Literal["kubeconfig"] = Field(description="Write a kubeconfig for a ServiceAccount.")
-    service_account: Label = Field(description="The ServiceAccount.")
-    namespace: Label = Field(description="Namespace of the ServiceAccount.")
+    service_account: StepLabel = Field(description="The ServiceAccount.")
+    namespace: StepLabel = Field(description="Namespace of the ServiceAccount.")
     target: RelativePath = Field(description="Where the kubeconfig is written.")
     context: NonBlank | None = Field(default=None, description="Context name. Defaults to the cluster's.")
     address: Literal["network", "host"] = Field(
@@ -61,6 +65,17 @@ class KubeconfigStep(RunnableStep):
             expires_at=now + max(0.0, _token_expiry(token, now + seconds(self.lifetime)) - now) / 2,
         )
 
+    def is_edited(self, sources: StepSources) -> bool:
+        """Whether the account exists with another UID than the token's, which the cluster then refuses."""
+        try:
+            token = json.loads(sources.files.unwatched().read(self.target))["users"][0]["user"]["token"]
+            uid = _claims(token)["kubernetes.io"]["serviceaccount"]["uid"]
+        except _UNREADABLE:
+            return False  # a later command may have rewritten the file
+        kube = sources.lab.kube(sources.resource.cluster)
+        account = kube.get("v1", "ServiceAccount", self.namespace, self.service_account)
+        return account is not None and account["metadata"]["uid"] != uid
+
     def may_write_manifests(self) -> bool:
         return False
 
@@ -92,8 +107,11 @@ def _token_expiry(token: str, otherwise: float) -> float:
     The cluster may grant a shorter lifetime than was requested.
     """
     try:
-        middle = token.split(".")[1]
-        claims = json.loads(base64.urlsafe_b64decode(middle + "=" * (-len(middle) % 4)))
-        return float(claims["exp"])
-    except IndexError, ValueError, KeyError, TypeError:
+        return float(_claims(token)["exp"])
+    except _UNREADABLE:
         return otherwise
+
+
+def _claims(token: str) -> Any:
+    middle = token.split(".")[1]
+    return json.loads(base64.urlsafe_b64decode(middle + "=" * (-len(middle) % 4)))

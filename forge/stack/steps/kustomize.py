@@ -8,7 +8,6 @@ from pydantic import Field
 
 from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.values import Key
 from forge.spec.fields import NonBlank, RelativePath
 from forge.stack.apply import ManifestFilesStep
 from forge.stack.exec.commands import command_failed
@@ -89,7 +88,7 @@ class KustomizeStep(ManifestFilesStep):
             task.context.progress(f"{self.path} is unchanged, and applying it would replace its Secret")
             built = {ref.identity for ref in manifests}
             return StepResult(tuple(ref for ref in task.context.previous if ref.identity in built))
-        if storage and not task.context.deletions.has_consent(Key.parse(task.key)):
+        if storage and not passwords.is_accepted(task, generated):
             what, claims = f"{task.name} was not applied", kept_data.claims_among(storage)
             discard = kept_data.discard_advice(storage, task.cluster)
             raise passwords.rejection(

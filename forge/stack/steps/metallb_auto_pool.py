@@ -10,7 +10,7 @@ from forge.plan.clusters import metallb
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef
 from forge.retry import retry
-from forge.spec.fields import Label
+from forge.spec.fields import StepLabel
 from forge.stack.apply import ApplyStep, apply_documents, document
 from forge.stack.inputs import StepInput
 from forge.stack.manifests import ManifestDocument
@@ -31,7 +31,7 @@ class MetallbAutoPoolStep(ApplyStep):
     """Creates MetalLB's address pool from the cluster's share of the lab network."""
 
     type: Literal["metallb-auto-pool"] = Field(description="Create MetalLB's address pool.")
-    name: Label = Field(description="Name of the pool.")
+    name: StepLabel = Field(description="Name of the pool.")
 
     def inputs(self) -> Iterable[StepInput]:
         yield _Pool("pool")

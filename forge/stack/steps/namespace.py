@@ -7,7 +7,7 @@ from pydantic import Field
 
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef
-from forge.spec.fields import Label
+from forge.spec.fields import StepLabel
 from forge.spec.object_metadata import ObjectMetadata
 from forge.stack.apply import ApplyStep, document
 from forge.stack.inputs import StepInput
@@ -21,9 +21,10 @@ class NamespaceStep(ObjectMetadata, ApplyStep):
 
     SHOWN = ("name",)
     TEMPLATED = ("labels", "annotations")
+    ADDS_LABELS = True
 
     type: Literal["namespace"] = Field(description="Create a Namespace.")
-    name: Label = Field(description="Name of the Namespace.")
+    name: StepLabel = Field(description="Name of the Namespace.")
 
     def inputs(self) -> Iterable[StepInput]:
         return ()

@@ -7,36 +7,37 @@ from typing import TYPE_CHECKING, Literal, final
 
 from pydantic import Field
 
-from forge.plan.interfaces.files import Files
-from forge.plan.objects import ObjectRef
-from forge.spec.fields import DataKey, Flag, Label, NonBlank, ObjectName, RelativePath, SecretName, Text
-from forge.spec.object_metadata import ObjectMetadata
+from forge.plan.objects import Object
+from forge.spec.fields import DataKey, Flag, NonBlank, RelativePath, SecretName, Text
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.source import Source
 from forge.spec.step_checks import undeclared_secrets
-from forge.stack.apply import ApplyStep, document, duplicate_entries
+from forge.stack.apply import duplicate_entries
+from forge.stack.copying import ACCOUNT_TOKEN, DataStep
 from forge.stack.inputs import File, GeneratedSecret, StepInput
-from forge.stack.manifests import ManifestDocument
 from forge.stack.step import StepSources
+from forge.stack.template import with_secret_values
 
 if TYPE_CHECKING:
     from forge.spec.model import Environment
 
 
 @final
-class SecretStep(ObjectMetadata, ApplyStep):
+class SecretStep(DataStep):
     """Creates a Secret."""
 
-    SHOWN = ("name",)
-    TEMPLATED = ("data", "files", "labels", "annotations")
+    KIND = "Secret"
+    READS_SECRETS = ("data",)
 
     type: Literal["secret"] = Field(description="Create a Secret.")
-    name: ObjectName = Field(description="Name of the Secret.")
-    namespace: Label | None = Field(default=None, description="Namespace.")
-    secret_type: NonBlank = Field(default="Opaque", description="Kubernetes Secret type.")
+    secret_type: NonBlank = Field(
+        default="Opaque", description="Kubernetes Secret type. A copy has its source's."
+    )
     data: Mapping[DataKey, Text] = Field(
-        default_factory=dict, repr=False, description="Literal entries; may use templates."
+        default_factory=dict,
+        repr=False,
+        description="Literal entries; may use templates, also {{ secrets.NAME }}.",
     )
     files: Mapping[DataKey, RelativePath] = Field(
         default_factory=dict, description="Entries read from files, as key: path."
@@ -52,16 +53,16 @@ class SecretStep(ObjectMetadata, ApplyStep):
         yield from (File(path, ("files", key)) for key, path in self.files.items())
         yield from map(GeneratedSecret.named, self.secrets.values())
 
-    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
-        yield ObjectRef("v1", "Secret", self.namespace or "", self.name)
-
-    def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
-        (ref,) = self.objects(sources)
-        data = {key: value.encode() for key, value in self.data.items()}
+    def content(self, sources: StepSources, copied: Object) -> Object:
+        read_secret = sources.lab.material.read_secret
+        data = {key: with_secret_values(value, read_secret) for key, value in self.data.items()}
         data |= {key: sources.files.read(path) for key, path in self.files.items()}
-        data |= {key: sources.lab.material.read_secret(name) for key, name in self.secrets.items()}
+        data |= {key: read_secret(name) for key, name in self.secrets.items()}
         encoded = {key: b64encode(value).decode() for key, value in data.items()}
-        return (document(ref, sources, self, type=self.secret_type, data=encoded),)
+        # Kubernetes refuses or deletes a token's Secret that has no account in its own cluster.
+        keeps_type = "secret_type" not in self.model_fields_set and copied.get("type") != ACCOUNT_TOKEN
+        type_ = copied.get("type", self.secret_type) if keeps_type else self.secret_type
+        return {"type": type_, "data": copied.get("data", {}) | encoded}
 
     def problems(self, environment: Environment, source: Source, path: Path) -> Iterable[Problem]:
         yield from duplicate_entries(source, path, data=self.data, files=self.files, secrets=self.secrets)
@@ -69,6 +70,3 @@ class SecretStep(ObjectMetadata, ApplyStep):
 
     def refuses_foreign_objects(self) -> bool:
         return not self.overwrite
-
-    def needs_load_balancer(self, files: Files | None) -> bool:
-        return False

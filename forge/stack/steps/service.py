@@ -7,7 +7,7 @@ from pydantic import Field
 
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef
-from forge.spec.fields import Label, Port
+from forge.spec.fields import Port, StepLabel
 from forge.spec.object_metadata import ObjectMetadata
 from forge.stack.apply import ApplyStep, document
 from forge.stack.inputs import StepInput
@@ -23,9 +23,9 @@ class ServiceStep(ObjectMetadata, ApplyStep):
     TEMPLATED = ("labels", "annotations")
 
     type: Literal["service"] = Field(description="Create a Service.")
-    name: Label = Field(description="Name of the Service, and the app label it selects.")
+    name: StepLabel = Field(description="Name of the Service, and the app label it selects.")
     port: Port = Field(description="Port of the Service and of its pods.")
-    namespace: Label | None = Field(default=None, description="Namespace.")
+    namespace: StepLabel | None = Field(default=None, description="Namespace.")
 
     def inputs(self) -> Iterable[StepInput]:
         return ()

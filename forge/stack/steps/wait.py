@@ -9,7 +9,7 @@ from pydantic import Field, model_validator
 
 from forge.errors import OperationFailed, Unhealthy
 from forge.plan.objects import Object, ObjectRef
-from forge.spec.fields import Duration, Label, NonBlank, field_error
+from forge.spec.fields import Duration, NonBlank, StepLabel, field_error
 from forge.stack.inputs import StepInput
 from forge.stack.objects.drift import is_foreign_ref
 from forge.stack.polling import WaitingStep, poll
@@ -43,7 +43,7 @@ class WaitStep(WaitingStep):
         description="A condition such as available, or exists, deleted, or jsonpath={...}=value."
     )
     timeout: Duration = Field(default="5m", description="How long to wait.")
-    namespace: Label | None = Field(default=None, description="Namespace.")
+    namespace: StepLabel | None = Field(default=None, description="Namespace.")
 
     @model_validator(mode="after")
     def _name_or_selector(self) -> Self:

@@ -9,6 +9,7 @@ from forge.spec.problems import Problem
 from forge.spec.rules import (
     authorities,
     captures,
+    chart_inputs,
     clusters,
     flat_network,
     images,
@@ -19,6 +20,7 @@ from forge.spec.rules import (
     ports,
     references,
     services,
+    step_names,
     step_order,
     step_types,
     templates,
@@ -31,6 +33,7 @@ from tests.forge.spec.reading import problems
 MODULES = (
     authorities,
     captures,
+    chart_inputs,
     clusters,
     flat_network,
     images,
@@ -42,6 +45,7 @@ MODULES = (
     ports,
     references,
     services,
+    step_names,
     step_order,
     step_types,
     templates,
@@ -57,6 +61,7 @@ def _rules(module: ModuleType) -> set[str]:
         for name, function in inspect.getmembers(module, inspect.isfunction)
         if function.__module__ == module.__name__
         and not name.startswith("_")
+        and name != "doubtful_inputs"
         and get_annotations(function, format=Format.STRING).get("return")
         in ("Iterator[Problem]", "Iterable[Problem]")
     }

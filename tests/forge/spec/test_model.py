@@ -4,6 +4,7 @@ import pytest
 from pydantic import BaseModel, ValidationError
 
 from forge.spec.model import Environment
+from forge.spec.schema_lookup import step_types
 from tests.forge.spec.reading import HEAD, load_text, problems
 
 EVERYTHING = """\
@@ -20,7 +21,7 @@ spec:
     linkImage: tools
     links: [{between: [east, web], delay: 40ms, jitter: 1ms}, {from: [east], to: [web], loss: 2%, rate: 10Mbit}]
     loadBalancer: {type: metallb, manifest: {url: "https://x/y", sha256: "@SHA@"}, poolSize: 10}
-  inputs: [{name: TAG, default: dev, secret: false, description: what to run}]
+  inputs: [{name: TAG, type: string, default: dev, secret: false, description: what to run}]
   volumes: [{name: rows, keep: true, size: 1g, suffix: forge}]
   wait: true
   sharedFolders: [./src]
@@ -110,7 +111,7 @@ spec:
           patches:
             - {path: .forge/p.yaml, options: {allowNameChange: true, allowKindChange: true}}
             - {patch: "[]", target: {group: apps, version: v1, kind: Deployment, name: d, namespace: n, labelSelector: a=b, annotationSelector: c=d}}
-        - {type: helm, release: r, chart: charts/x, repo: "https://x.test", wait: true, plainHttp: true, skipCrds: true, mayRegenerate: [session], valuesFiles: [v.yaml], version: "1", namespace: n, values: {a: {b: [1, "{{ stack.name }}", null]}}}
+        - {type: helm, release: r, chart: charts/x, repo: "https://x.test", wait: true, plainHttp: true, skipCrds: true, mayRegenerate: [session], valuesFiles: [v.yaml], setFile: {a.c: v.yaml}, version: "1", namespace: n, values: {a: {b: [1, "{{ stack.name }}", null]}}}
         - {type: deployment, replicas: 2, name: d, image: i, namespace: n, args: [x], labels: {a: b}, annotations: {a: b c}}
         - {type: service, name: d, port: 80, namespace: n, labels: {a: b}, annotations: {a: b c}}
         - {type: wait, resource: deployment/d, condition: available, timeout: 2m, namespace: n}
@@ -121,13 +122,14 @@ spec:
         - {type: exec, command: [a], reads: [.forge/o], writes: [.forge/far]}
         - {type: metallb-auto-pool, name: pool}
         - {type: core-dns-forward, zone: lab.test, upstreams: ["10.0.0.2:53"]}
-        - {type: capture, resource: svc/d, namespace: n, jsonpath: "{.spec.clusterIP}", key: ip, secret: true, timeout: 30s, interval: 1s}
+        - {type: capture, resource: svc/d, namespace: n, jsonpath: "{.spec.clusterIP}", key: ip, secret: true, follow: false, timeout: 30s, interval: 1s}
         - {type: template-manifest, namespace: web, path: .forge/t.yaml, images: [], patches: []}
         - {type: template-file, source: .forge/t, target: .forge/o}
-        - {type: configmap, name: c, labels: {a: b}, annotations: {a: b c}, namespace: n, data: {k: "{{ network.pool }}"}, files: {f: .forge/f}}
-        - {type: secret, name: s, labels: {a: b}, annotations: {a: b c}, namespace: n, secretType: Opaque, overwrite: true, data: {k: v}, files: {f: .forge/f}, secrets: {key: key}}
+        - {type: configmap, name: c, from: {name: other}, labels: {a: b}, annotations: {a: b c}, namespace: n, data: {k: "{{ network.pool }}"}, files: {f: .forge/f}}
+        - {type: secret, name: s, from: {cluster: "{{ cluster.name }}", namespace: m, name: other}, labels: {a: b}, annotations: {a: b c}, namespace: n, secretType: Opaque, overwrite: true, data: {k: v}, files: {f: .forge/f}, secrets: {key: key}}
         - {type: kubeconfig, serviceAccount: sa, namespace: n, target: .forge/kubeconfig, context: c, address: host, lifetime: 1d}
         - {type: delete, resource: pod/x, namespace: n}
+        - {type: patch, resource: pods, selector: a=b, namespace: n, patch: {a: b}}
         - {type: delete, path: .forge/a.yaml}
         - {type: namespace, name: web, labels: {a: b}, annotations: {a: b}}
         - {type: http-wait, url: "http://{{ services.web.address }}/", status: 204, contains: ok, ca: .forge/ca.crt, timeout: 1m, interval: 2s}
@@ -171,8 +173,8 @@ def _unset(shape: BaseModel) -> set[str]:
     return set(type(shape).model_fields) - shape.model_fields_set
 
 
-def test_all_twenty_step_types_are_read(environment: Environment) -> None:
-    assert len({step.type for step in environment.spec.stacks["all"].steps}) == 20
+def test_all_step_types_are_read(environment: Environment) -> None:
+    assert {step.type for step in environment.spec.stacks["all"].steps} == set(step_types())
 
 
 def test_values_match_the_config(environment: Environment) -> None:

@@ -26,6 +26,7 @@ NEEDS = {
     "secret": ["name"],
     "kubeconfig": ["serviceAccount", "namespace", "target"],
     "http-wait": ["url"],
+    "patch": ["resource", "patch"],
 }
 
 

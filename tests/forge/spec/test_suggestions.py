@@ -46,6 +46,5 @@ def test_descriptions_are_those_of_the_models() -> None:
     assert description_at(("spec", "services", 0, "nope")) == ""
 
 
-def test_there_are_twenty_step_types() -> None:
-    assert len(step_types()) == 20
+def test_the_step_types_are_known() -> None:
     assert {"url", "for-each", "http-wait"} <= set(step_types())

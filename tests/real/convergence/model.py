@@ -98,12 +98,13 @@ for _kind in (*CARRIERS, "namespace", "configmap", "secret", "deployment", "serv
     FIELDS[_kind] = FIELDS[_kind] | {"ignoreDifferences": IGNORING}
 NOT_VARIED = {
     "exec": ("secrets", "stdin", "nodes", "unless", "undo", "capture", "secret", "reads", "writes"),
-    "capture": ("secret",),
+    "capture": ("secret", "follow"),
     "wait": ("selector",),
-    "helm": ("mayRegenerate",),
+    "helm": ("mayRegenerate", "setFile"),
     "kustomize": ("images", "patches", "mayRegenerate"),
     **dict.fromkeys(("manifest", "template-manifest", "url"), ("images", "patches", "namespace")),
-    **dict.fromkeys(("namespace", "configmap", "secret", "deployment", "service"), ("labels", "annotations")),
+    **dict.fromkeys(("namespace", "deployment", "service"), ("labels", "annotations")),
+    **dict.fromkeys(("configmap", "secret"), ("labels", "annotations", "from")),
 }
 """Fields that test_exec.py, test_kustomized.py, test_namespace.py and the labs' tests cover instead."""
 PROPERTIES = {"few": ["d"], "many": ["d", "e"]}

@@ -22,6 +22,7 @@ def test_the_model_has_every_field_of_every_step_type():
             f.alias or name for name, f in cls.model_fields.items()
         }
         for cls in STEP_TYPES
+        if cls.type_name() != "patch"  # tests/real/composition generates it
     }
     listed = {kind: {*fields, *model.NOT_VARIED.get(kind, ())} for kind, fields in model.FIELDS.items()}
     assert {kind: {"type", *model.COMMON, *model.FIXED, *fields} for kind, fields in listed.items()} == schema

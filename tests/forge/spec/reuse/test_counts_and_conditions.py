@@ -51,7 +51,7 @@ def test_an_image_is_left_out_unless_its_condition_holds(when, build, is_kept):
     assert images(when, build) == (["app:1"] if is_kept else [])
 
 
-@pytest.mark.parametrize("build", ["yes", "1"])
+@pytest.mark.parametrize("build", ["maybe", "2"])
 def test_a_value_that_is_no_condition_is_refused(build):
     with pytest.raises(ConfigErrors):
         images("${env:BUILD}", build)

@@ -56,7 +56,7 @@ def test_valid_template_paths(path: str) -> None:
         ("certificates.web.sha1", 'FG0131 {{ certificates.web.sha1 }}: there is no "certificates.web.sha1"'),
         ("services.off.address", 'FG0131 {{ services.off.address }}: "off" has no address on the lab network'),
         ("services.no.address", 'FG0131 {{ services.no.address }}: there is no "services.no"'),
-        ("secrets.key.value", "FG0131 {{ secrets.key.value }}: templates can read only a secret's sha256"),
+        ("secrets.key.value", "FG0131 {{ secrets.key.value }}: a secret has only the field sha256"),
         ("secrets.other.sha256", 'FG0131 {{ secrets.other.sha256 }}: there is no "secrets.other"'),
     ],
 )  # fmt: skip
@@ -129,8 +129,11 @@ def test_a_step_that_never_runs_on_a_cluster_need_not_resolve_there() -> None:
 @pytest.mark.parametrize(
     ("when", "is_valid"),
     [
-        *((one, True) for one in ("true", "false", "'0'", "a == b", "'{{ cluster.name }} != b'")),
-        *((one, False) for one in ("'1'", "'yes'", "a = b", "a == b && c == d", "'{{ cluster.name }}'")),
+        *(
+            (one, True)
+            for one in ("true", "false", "'0'", "1", "'yes'", "On", "a == b", "'{{ cluster.name }} != b'")
+        ),
+        *((one, False) for one in ("'2'", "'maybe'", "a = b", "a == b && c == d", "'{{ cluster.name }}'")),
     ],
 )
 def test_when_must_be_true_or_false(when, is_valid):

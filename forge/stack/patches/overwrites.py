@@ -1,0 +1,139 @@
+"""Work out which fields a patch changes in an object, and put their earlier values back. No I/O.
+
+A path has a key for each mapping. In a list it has `{"name": NAME}` if the items have distinct names, and
+`{"item": VALUE}` for an item that was added to any other list. None stands for a missing field.
+"""
+
+import copy
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+from forge.frozen import Frozen
+from forge.plan.objects import Object
+
+type Segment = str | dict[str, Any]
+
+_PATCHABLE_METADATA = ("labels", "annotations", "finalizers", "ownerReferences")
+
+
+class Overwrite(Frozen):
+    """One field that a patch changes from `old` to `new`. `position` is the index of a deleted list item."""
+
+    path: Sequence[Segment]
+    old: Any
+    new: Any
+    position: int = 0
+
+
+def patchable(live: Object) -> Object:
+    """Return a copy of an object without its status and the metadata that the server maintains."""
+    metadata = {key: value for key, value in live["metadata"].items() if key in _PATCHABLE_METADATA}
+    content = {key: value for key, value in live.items() if key not in ("apiVersion", "kind", "status")}
+    return copy.deepcopy(content | {"metadata": {"labels": {}, "annotations": {}} | metadata})
+
+
+def overwrites(before: Any, after: Any, path: Sequence[Segment] = ()) -> Iterator[Overwrite]:
+    """Yield the differences between two versions of an object, each as deep as it can be located."""
+    if before == after:
+        return
+    if isinstance(before, dict) and isinstance(after, dict):
+        for key in before | after:
+            yield from overwrites(before.get(key), after.get(key), [*path, key])
+    elif _has_names(before) and _has_names(after):
+        old, new = ({item["name"]: item for item in side} for side in (before, after))
+        for position, name in enumerate(old | new):
+            if name in new:
+                yield from overwrites(old.get(name), new[name], [*path, {"name": name}])
+            else:
+                yield Overwrite([*path, {"name": name}], old[name], None, position)
+    elif added := _added_items(before, after):
+        yield from (Overwrite([*path, {"item": item}], None, item) for item in added)
+    else:
+        yield Overwrite(list(path), before, after)
+
+
+def restored(content: Object, changes: Iterable[Overwrite]) -> Object:
+    """Return a copy of *content* with each change taken back, if its field still has the patch's value."""
+    result = copy.deepcopy(content)
+    for change in changes:
+        parent = value_at(result, change.path[:-1])
+        present = value_at(result, change.path)
+        if present == change.new:
+            _put(parent, change.path[-1], copy.deepcopy(change.old), change.position)
+        elif change.old is None and not _has_name(change.path[-1]):
+            # Others have added to the mapping or list that the patch created, and their part stays.
+            _put(parent, change.path[-1], _without(present, change.new), 0)
+    return result
+
+
+def value_at(content: Any, path: Sequence[Segment]) -> Any:
+    for segment in path:
+        key = _key(content, segment)
+        if key is None:
+            return None
+        content = content[key]
+    return content
+
+
+def _has_name(segment: Segment) -> bool:
+    return isinstance(segment, dict) and "name" in segment
+
+
+def _has_names(value: Any) -> bool:
+    if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
+        return False
+    return len({item.get("name") for item in value if isinstance(item.get("name"), str)}) == len(value)
+
+
+def _added_items(before: Any, after: Any) -> list[Any]:
+    """Return the new items of a list that has only grown, and otherwise none."""
+    if not (isinstance(before, list) and isinstance(after, list)):
+        return []
+    added = []
+    kept = 0
+    for item in after:
+        if kept < len(before) and item == before[kept]:
+            kept += 1
+        else:
+            added.append(item)
+    return added if kept == len(before) else []
+
+
+def _key(parent: Any, segment: Segment) -> str | int | None:
+    if isinstance(segment, str):
+        return segment if isinstance(parent, dict) and segment in parent else None
+    if not isinstance(parent, list):
+        return None
+    # An added item may equal an earlier one, as a repeated flag does, so the search begins at the end.
+    for index in reversed(range(len(parent))):
+        item = parent[index]
+        if "item" in segment and item == segment["item"]:
+            return index
+        if "name" in segment and isinstance(item, dict) and item.get("name") == segment["name"]:
+            return index
+    return None
+
+
+def _put(parent: Any, segment: Segment, value: Any, position: int) -> None:
+    key = _key(parent, segment)
+    if value is None:
+        if key is not None:
+            del parent[key]
+    elif key is not None:
+        parent[key] = value
+    elif isinstance(segment, str) and isinstance(parent, dict):
+        parent[segment] = value
+    elif not isinstance(segment, str) and isinstance(parent, list):
+        parent.insert(position, value)
+
+
+def _without(present: Any, added: Any) -> Any:
+    """Return a value without the parts that equal *added*, or None if nothing else is left."""
+    if present == added:
+        return None
+    if isinstance(present, dict) and isinstance(added, dict):
+        rest = {key: _without(value, added.get(key)) for key, value in present.items()}
+        return {key: value for key, value in rest.items() if value is not None} or None
+    if isinstance(present, list) and isinstance(added, list):
+        return [item for item in present if item not in added] or None
+    return present

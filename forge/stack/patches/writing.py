@@ -1,0 +1,129 @@
+"""Send a patch to the API server, or take one back, without disturbing the steps that applied its object.
+
+Forge detects drift by who owns a field, and a patch would take its fields from the step or chart that set
+them. So each write returns that ownership. The step then does not count as drifted, and its next apply still
+removes a field that its manifest has dropped.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any
+
+from forge.errors import OperationFailed
+from forge.plan.interfaces.kube import Kube
+from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
+from forge.stack.objects.handover import HELM_MANAGER
+from forge.stack.objects.string_data import without_quoted_secrets
+from forge.stack.patches.json_patch import needed_operations
+from forge.stack.patches.overwrites import Overwrite, overwrites, patchable, restored
+
+MANAGER = "praxis-forge-patch"
+_ATTEMPTS = 8
+
+
+def preview(kube: Kube, live: Object, body: Any) -> Object:
+    """Return the object as the patch would leave it. Nothing is changed."""
+    change = _change(body, live)
+    return _send(kube, live, change, dry_run=True) if change else live
+
+
+def pending_overwrites(kube: Kube, live: Object, body: Any) -> list[Overwrite]:
+    """Return the fields of a live object that the patch would change."""
+    return _with_latest(kube, live, lambda now: _differences(now, preview(kube, now, body))) or []
+
+
+def write_patch(
+    kube: Kube, live: Object, body: Any, on_change: Callable[[Object, list[Overwrite]], None]
+) -> None:
+    """Patch an object. *on_change* gets the object and its changes before the write, and again after it."""
+
+    def attempt(before: Object) -> tuple[Object, Object]:
+        expected = _differences(before, preview(kube, before, body))
+        on_change(before, expected)
+        if not expected:
+            return before, before
+        after = _send(kube, before, _change(body, before))
+        on_change(before, _differences(before, after))  # a dry run does not allocate a port, for example
+        return before, after
+
+    if written := _with_latest(kube, live, attempt):
+        _return_ownership(kube, *written)
+
+
+def write_originals(kube: Kube, live: Object, changes: Iterable[Overwrite]) -> None:
+    """Put back the values that a patch has overwritten, where the fields still have the patch's values."""
+
+    def attempt(before: Object) -> tuple[Object, Object]:
+        present = patchable(before)
+        wanted = restored(present, changes)
+        operations = _replacements(present.pop("metadata"), wanted.pop("metadata"), "/metadata")
+        operations += _replacements(present, wanted, "")
+        return before, _send(kube, before, operations) if operations else before
+
+    if written := _with_latest(kube, live, attempt):
+        _return_ownership(kube, *written)
+
+
+def _change(body: Any, live: Object) -> Any:
+    return needed_operations(body, live) if isinstance(body, list) else body
+
+
+def _differences(before: Object, after: Object) -> list[Overwrite]:
+    return list(overwrites(patchable(before), patchable(after)))
+
+
+def _replacements(present: Object, wanted: Object, prefix: str) -> list[Object]:
+    operations: list[Object] = []
+    for key in present | wanted:
+        if key not in wanted:
+            operations.append({"op": "remove", "path": f"{prefix}/{key}"})
+        elif wanted[key] != present.get(key):
+            operations.append({"op": "add", "path": f"{prefix}/{key}", "value": wanted[key]})
+    return operations
+
+
+def _send(kube: Kube, live: Object, change: Object | Sequence[Any], *, dry_run: bool = False) -> Object:
+    """Patch the given version of an object. The server refuses that if the object has changed since."""
+    version = live["metadata"]["resourceVersion"]
+    if isinstance(change, dict):
+        change = {**change, "metadata": {**(change.get("metadata") or {}), "resourceVersion": version}}
+    else:
+        change = [*change, {"op": "add", "path": "/metadata/resourceVersion", "value": version}]
+    try:
+        return kube.patch_as(ObjectRef.of(live), change, MANAGER, dry_run=dry_run)
+    except OperationFailed as error:
+        error.why = without_quoted_secrets(error.why)
+        raise
+
+
+def _with_latest[T](kube: Kube, live: Object, attempt: Callable[[Object], T]) -> T | None:
+    """Call *attempt*, and again if a controller has written the object meanwhile. None if it is gone."""
+    for _ in range(_ATTEMPTS - 1):
+        try:
+            return attempt(live)
+        except OperationFailed:
+            latest = kube.get(*ObjectRef.of(live).address)
+            if latest is None or latest["metadata"]["uid"] != live["metadata"]["uid"]:
+                return None
+            if latest["metadata"]["resourceVersion"] == live["metadata"]["resourceVersion"]:
+                raise
+            live = latest
+    return attempt(live)
+
+
+def _return_ownership(kube: Kube, before: Object, after: Object) -> None:
+    appliers = _entries(before, by_appliers=True)
+    if appliers == _entries(after, by_appliers=True):
+        return
+
+    def attempt(live: Object) -> Object:
+        others = [entry for entry in _entries(live, by_appliers=False) if entry.get("manager") != MANAGER]
+        return _send(
+            kube, live, [{"op": "add", "path": "/metadata/managedFields", "value": appliers + others}]
+        )
+
+    _with_latest(kube, after, attempt)
+
+
+def _entries(live: Object, *, by_appliers: bool) -> list[Object]:
+    entries = live["metadata"].get("managedFields") or ()
+    return [one for one in entries if (one.get("manager") in (FIELD_MANAGER, HELM_MANAGER)) is by_appliers]

@@ -1,0 +1,156 @@
+"""The `patch` step."""
+
+from collections.abc import Iterable, Mapping
+from functools import partial
+from operator import not_
+from typing import Any, Literal, Self, final
+
+from pydantic import Field, model_validator
+
+from forge.errors import Unhealthy
+from forge.plan.interfaces.kube import Kube
+from forge.plan.objects import Object, ObjectRef, StepOutput
+from forge.plan.resources import StepResource
+from forge.spec.fields import Duration, NonBlank, StepLabel, field_error
+from forge.spec.typed_values import for_patch
+from forge.stack.inputs import StepInput
+from forge.stack.objects.other_labs import other_lab, taken
+from forge.stack.patches import saved, tracking
+from forge.stack.patches.json_patch import mistake_in
+from forge.stack.patches.overwrites import Overwrite
+from forge.stack.patches.saved import PatchedObject, SavedPatch
+from forge.stack.patches.writing import preview, write_patch
+from forge.stack.polling import poll
+from forge.stack.readiness.conditions import WaitState
+from forge.stack.step import ObjectLookup, StepSources
+from forge.stack.task import RunnableStep, StepResult, StepTask
+
+_MAX_INTERVAL_S = 0.5
+
+
+@final
+class PatchStep(RunnableStep):
+    """Changes fields of an existing object, as `kubectl patch` does. Removing the step restores them."""
+
+    SHOWN = ("resource", "selector")
+    TEMPLATED = ("resource", "selector", "patch")
+    TYPED = {"patch": for_patch}  # noqa: RUF012 - a ClassVar of the base
+    PATCHES = True
+    DRIFT = "its patch no longer holds"
+    IS_RECHECKED = True
+
+    type: Literal["patch"] = Field(description="Patch an object that exists.")
+    resource: NonBlank = Field(description="Resource as kind/name, or a kind with `selector`.")
+    selector: NonBlank | None = Field(
+        default=None, exclude_if=not_, description="Label selector such as app=web. Each match is patched."
+    )
+    namespace: StepLabel | None = Field(default=None, description="Namespace.")
+    patch: Any = Field(
+        repr=False,
+        json_schema_extra={"type": ["object", "array"]},
+        description="A mapping is a strategic patch, or a merge patch for a custom resource. "
+        "A list is a JSON patch.",
+    )
+    timeout: Duration = Field(default="5m", description="How long to wait for the object.")
+
+    @model_validator(mode="after")
+    def _can_be_repeated(self) -> Self:
+        if ("/" in self.resource) == bool(self.selector) and "{{" not in self.resource:
+            help_ = "for example resource: deployment/web, or resource: nodes with a selector"
+            raise field_error("FG0104", "a patch needs either kind/name, or a kind and a selector", help_)
+        if not self.patch or not isinstance(self.patch, (dict, list)):
+            help_ = "paste the JSON of `kubectl patch -p` without its outer quotes"
+            raise field_error("FG0104", "`patch` must be a mapping or a list, and not empty", help_)
+        for operation in self.patch if isinstance(self.patch, list) else ():
+            if mistake := mistake_in(operation if isinstance(operation, dict) else {}):
+                raise field_error("FG0104", *mistake)
+        return self
+
+    def inputs(self) -> Iterable[StepInput]:
+        return ()
+
+    def outputs(self) -> Mapping[str, StepOutput]:
+        return {}
+
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        return ()
+
+    def programs(self) -> Iterable[str]:
+        return ()
+
+    def effect(self, resource: StepResource) -> StepOutput:
+        return saved.output_of(resource, [self.resource, self.selector, self.namespace, self.patch])
+
+    def run(self, task: StepTask) -> StepResult:
+        """Wait for the objects and patch them. Raises Unhealthy FG0882 if none appears in time."""
+        output = self.effect(task.resource)
+        patch = saved.load(output, task.files) or SavedPatch(self.patch)
+        objects = self._await_objects(task, patch)
+        task.intend((output,))
+        others: list[SavedPatch] = []
+        for other in set(saved.outputs_in(task.context.records().values(), task.cluster)) - {output}:
+            others += filter(None, [saved.load(other, task.files)])
+
+        def save_originals(uid: str, before: Object, changes: list[Overwrite]) -> None:
+            entry = patch.objects.setdefault(uid, PatchedObject(ObjectRef.of(before).address))
+            entry.ceded = []
+            so_far = [one.objects[uid] for one in (patch, *others) if uid in one.objects]
+            tracking.note_originals(entry, before, changes, so_far)
+            saved.save(patch, output, task.files)
+
+        for live in objects:
+            if lab := other_lab(live, task.kube, task.context.owner):
+                raise taken(task.name, ObjectRef.of(live), lab)
+            write_patch(task.kube, live, self.patch, partial(save_originals, live["metadata"]["uid"]))
+        return StepResult(outputs=(output,))
+
+    def _await_objects(self, task: StepTask, patch: SavedPatch) -> list[Object]:
+        found: list[Object] = []
+
+        def check() -> tuple[WaitState, str]:
+            found[:] = self._matches(task.view)
+            # The patch itself may have changed the label by which its objects were selected.
+            if found or (
+                self.selector and any(task.kube.get(*one.address) for one in patch.objects.values())
+            ):
+                return WaitState.MET, ""
+            target = f"{self.resource} with {self.selector}" if self.selector else self.resource
+            return WaitState.WAITING, f"there is no {target} yet"
+
+        state, reason = poll(task, check, _MAX_INTERVAL_S)
+        if state is not WaitState.MET:
+            raise Unhealthy(
+                "FG0882",
+                f"{task.name}: there is nothing to patch",
+                why=f"after {self.timeout}: {reason}",
+                hint="check resource, namespace and selector; a patch never creates an object",
+                changed=False,
+            )
+        return found
+
+    def _matches(self, view: ObjectLookup) -> list[Object]:
+        return list(view.find(self.resource, self.namespace, self.selector or ""))
+
+    def patched_objects(self, view: ObjectLookup) -> list[ObjectRef]:
+        if self.selector:
+            return list(map(ObjectRef.of, self._matches(view)))
+        return view.resolve(self.resource, self.namespace)
+
+    def patch_previews(self, view: ObjectLookup, kube: Kube) -> Iterable[tuple[Object, Object]]:
+        return [(live, preview(kube, live, self.patch)) for live in self._matches(view)]
+
+    def may_be_edited(self) -> bool:
+        return True
+
+    def is_edited(self, sources: StepSources) -> bool:
+        patch = saved.load(self.effect(sources.resource), sources.files)
+        kube = sources.lab.kube(sources.resource.cluster)
+        if patch is None:
+            return True
+        # The default namespace may have changed since the step ran.
+        used = next((entry.address[2] for entry in patch.objects.values()), None)
+        objects = kube.find(self.resource, self.namespace or used, selector=self.selector or "")
+        return tracking.has_drifted(patch, objects, kube)
+
+    def may_install_cni(self) -> bool:
+        return True
