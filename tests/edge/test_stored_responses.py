@@ -114,6 +114,19 @@ async def test_a_continuation_may_change_to_another_model_of_the_same_provider(t
         assert len(holder.received) == 2
 
 
+async def test_a_response_to_compare_with_is_treated_as_a_previous_one(hops):
+    def options(response_id):
+        return {"prompt_cache_options": {"comparison_response_id": response_id, "mode": "implicit"}}
+
+    issued = await new_id(hops)
+    assert (await create(hops, **options(issued)))[0] == 200
+    assert json.loads(hops.stores[0].received[-1].body) == {"model": "shared-model", **options("resp_a")}
+    await hops.start_edge(route=hops.affinity() | {"stored_responses": {"allow_provider_ids": True}})
+    await new_id(hops)
+    for written in (issued, "resp_a"):
+        assert (await create(hops, b"other", **options(written)))[0] == 404
+
+
 async def test_a_providers_own_id_passes_in_a_grid_only_if_that_is_allowed(hops):
     fields = {"previous_response_id": "resp_old", "metadata": {"id": "resp_x"}, "input": "\ud83d"}
     assert (await create(hops, **fields))[0] == 404, "without a store, another edge may know its owner"

@@ -17,7 +17,7 @@ from edge.filters.grid_route.response_id_rewriter import ResponseIdRewriter
 from edge.filters.grid_route.response_owners import Ownership, ResponseOwners, record_of
 from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.stored_items import NamedItems, NotFound, resolve_items
-from edge.filters.json_object import encoded, read_members, read_value
+from edge.filters.json_object import Members, encoded, read_members, read_value
 from edge.routing.decision import Reason
 from edge.routing.eligibility import open_to_existing, resident
 from edge.routing.placement import Session
@@ -35,6 +35,7 @@ from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import Candidate
 
 _PREVIOUS: Final = "previous_response_id"
+_CACHE_OPTIONS, _COMPARED = "prompt_cache_options", "comparison_response_id"
 _AFTER: Final = re.compile(rb"(?<=[?&]after=)[a-z]{1,16}_g1_[\w-]+")
 
 
@@ -73,10 +74,15 @@ class StoredResponses:
 
         The result is WAIT while the owner is looked up.
         """
-        tenant = exchange.tenant
-        written = None if tenant is None else _named_response(exchange)
-        if tenant is None or written is None:
-            return go_on()
+        if exchange.tenant is not None:
+            for written in _named_responses(exchange):
+                go_on = partial(self._check_one, exchange, written, go_on)
+        return go_on()
+
+    def _check_one(
+        self, exchange: Exchange, written: str, go_on: Callable[[], Response | None]
+    ) -> Response | None:
+        tenant = exchange.tenant or ""
         stored = self.codec.decode(written, tenant)
 
         def act_on(ownership: Ownership) -> Response | None:
@@ -218,22 +224,29 @@ class StoredResponses:
         They are recorded in *named*. Encoding the body again drops duplicate keys.
         """
         members = read_members(exchange.request.body)
-        previous = read_value(members, _PREVIOUS)
-        if not isinstance(previous, str | None):
-            raise ValueError(_PREVIOUS)
-        # Nobody records who owns an item, and a grid's edges learn who owns a response only through a store.
-        knows_owner = exchange.tenant is None or self.has_store or self.marks is not None
-        allows_raw = knows_owner if self.allow_provider_ids is None else self.allow_provider_ids
-        if previous and allows_raw and not previous.startswith(PREFIX):
-            named.known[previous] = previous  # its owner is unknown, so no ID is issued for it
-        elif previous:
-            members[_PREVIOUS] = encoded(self._decode(previous, exchange, named))
+        self._resolve_id(members, _PREVIOUS, exchange, named)
+        options = _cache_options(members)
+        if _COMPARED in options:
+            self._resolve_id(options, _COMPARED, exchange, named)
+            members[_CACHE_OPTIONS] = msgspec.Raw(msgspec.json.encode(options))
         named.is_stored = bytes(members.get("store", b"")) != b"false"
         decode = partial(self.codec.decode_item, tenant=exchange.tenant or "")
-        checks_all = exchange.tenant is not None and not self.allow_provider_ids
+        checks_all = exchange.tenant is not None and not self.allow_provider_ids  # items have no records
         has_items = resolve_items(members, decode, named, checks_all=checks_all)
-        if has_items or _PREVIOUS in members:
+        if has_items or _PREVIOUS in members or options:
             exchange.request.body = msgspec.json.encode(members)
+
+    def _resolve_id(self, members: Members, name: str, exchange: Exchange, named: _Named) -> None:
+        written = read_value(members, name)
+        if not isinstance(written, str | None):
+            raise ValueError(name)
+        # A grid's edges learn who owns a response only through a store.
+        knows_owner = exchange.tenant is None or self.has_store or self.marks is not None
+        allows_raw = knows_owner if self.allow_provider_ids is None else self.allow_provider_ids
+        if written and allows_raw and not written.startswith(PREFIX):
+            named.known[written] = written  # its owner is unknown, so no ID is issued for it
+        elif written:
+            members[name] = encoded(self._decode(written, exchange, named))
 
     def _decode(self, public_id: str, exchange: Exchange, named: _Named) -> str:
         """Decode a public response ID to the provider's own ID. Raises NotFound.
@@ -265,16 +278,22 @@ class StoredResponses:
         return None
 
 
-def _named_response(exchange: Exchange) -> str | None:
-    """Return the response ID in the request's path or body, as it is written. `route` refuses a bad body."""
+def _cache_options(members: Members) -> Members:
+    text = bytes(members.get(_CACHE_OPTIONS, b""))
+    return read_members(text) if text.startswith(b"{") else {}
+
+
+def _named_responses(exchange: Exchange) -> list[str]:
+    """Return the response IDs in the request's path or body, as written. `route` refuses a bad body."""
     path = match_path(normalise(exchange.request.path))
     if path is not None and path["id"] is not None:
-        return path["id"].decode()
+        return [path["id"].decode()]
     try:
-        previous = read_value(read_members(exchange.request.body), _PREVIOUS)
+        members = read_members(exchange.request.body)
+        found = (read_value(members, _PREVIOUS), read_value(_cache_options(members), _COMPARED))
     except ValueError, RecursionError:
-        return None
-    return previous if isinstance(previous, str) and previous else None
+        return []
+    return [each for each in found if isinstance(each, str) and each]
 
 
 def _not_found(exchange: Exchange) -> Response:
