@@ -29,6 +29,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 _GROUP = "praxis_edge"
 # mypy generates the code that runs, so it is held at the tested version. The libraries supply types to it;
 # without them the result is correct but slower.
+_CEL_ENGINES = ("cel-expr-python", "common-expression-language")
 _BUILD_REQUIREMENTS = (
     "mypy~=2.5.0",
     "setuptools>=69",
@@ -58,7 +59,7 @@ class MypycBuildHook(BuildHookInterface[Any]):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         if not _has_cel_wheel():
             required = self.metadata.core.dependencies
-            required[:] = [name for name in required if not name.startswith("cel-expr-python")]
+            required[:] = [name for name in required if not name.startswith(_CEL_ENGINES)]
         if version == "editable":
             return
         build_data["force_include"] |= _bundled_files(Path(self.root), self.config["bundle"])
@@ -105,7 +106,7 @@ def _bundled_files(root: Path, names: list[str]) -> dict[str, str]:
 
 
 def _has_cel_wheel() -> bool:
-    """Check what dependency markers cannot: cel-expr-python needs the GIL and, on Linux, glibc."""
+    """Check what dependency markers cannot: both CEL engines need the GIL and, on Linux, glibc."""
     if sysconfig.get_config_var("Py_GIL_DISABLED"):
         return False
     return sys.platform != "linux" or platform.libc_ver()[0] == "glibc"

@@ -82,6 +82,7 @@ spec:
 
   clusters:
     - name: home
+      allowUncheckedRules: true  # matters only without a CEL engine; the tests check these objects
       stacks: [site, edges]
       properties:
         operators: 1

@@ -3,6 +3,7 @@ spec:
   clusters:
     - repeat: region in lists.regions
       name: "{{ region.name }}"
+      allowUncheckedRules: true  # matters only without a CEL engine; the tests check these objects
       # The first three run while MetalLB starts.
       stacks: [base, provider-config, models, swim, provider]
       properties:
@@ -12,6 +13,7 @@ spec:
         edges: "{{ lists.edges }}"
 
     - name: edge-control
+      allowUncheckedRules: true
       stacks: [base, swim, grid-control, edge-config]
       properties:
         operators: 2

@@ -15,7 +15,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
 from forge import atomic
-from forge.embedded import cel_support
 from forge.embedded.api import kinds
 from forge.embedded.api.auth import certs
 from forge.embedded.api.auth.authn import TokenAuthenticator
@@ -148,8 +147,6 @@ def _prepare(running: RunningCluster) -> None:
 
 async def _run(running: RunningCluster, components: Sequence[Component], ready: asyncio.Event | None) -> None:
     log.info("cluster started", extra={"cluster": running.settings.name, "url": running.url})
-    if not cel_support.is_available():
-        log.warning(cel_support.WARNING)
     async with asyncio.TaskGroup() as group:
         group.create_task(runner.run(running.cluster, kinds.controllers(running.cluster, running.auth)))
         for component in components:

@@ -149,6 +149,12 @@ class Cluster(SpecModel):
             "for driver kind. Defaults to poolSize free ones."
         ),
     )
+    allow_unchecked_rules: Flag = Field(
+        default=False,
+        exclude_if=not_,
+        description="For an embedded cluster on a platform without a CEL engine: accept custom resources "
+        "although the rules of their CRD cannot be checked.",
+    )
     flat_network: Label | None = Field(
         default=None,
         description=(

@@ -71,3 +71,10 @@ def _served_kinds() -> set[str]:
         from forge.embedded.api.resources import BUILTIN  # other runtimes never load the embedded API
 
     return {resource.kind for resource in BUILTIN}
+
+
+def has_cel_engine() -> bool:
+    with IMPORT_LOCK:
+        from forge.embedded.cel_engines import installed_engine
+
+    return installed_engine() is not None

@@ -18,6 +18,7 @@ from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.recreate import is_immutable_error
 from forge.stack.task import RunnableStep, StepResult, StepTask
 from forge.stack.template import Scope, should_run
+from forge.stack.unchecked_rules import require_checked_rules
 
 _TIMED_OUT = "FG0758"
 
@@ -96,6 +97,7 @@ def _run_with_retries(
             current = task(Deadline(outer, _timeout_s(step)))
         is_retry = True
         try:
+            require_checked_rules(current)
             return step.run(current)
         except ForgeError as error:
             if not _is_failure(error) and (current.deadline.is_late or outer.is_late):

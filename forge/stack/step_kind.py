@@ -128,6 +128,7 @@ def _with_scope(step: StepResource, spec: Environment, context: PlanContext) -> 
         embedded=_is_embedded(cluster, context),
         cluster_steps=lambda: _cluster_steps(step, spec, context),
         key=context.key,
+        allows_unchecked_rules=cluster.allow_unchecked_rules,
     )
 
 

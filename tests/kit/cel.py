@@ -1,7 +1,10 @@
-"""The marker of tests that need the CEL engine, which has no wheels for some Pythons and platforms."""
+"""The markers of tests that need a CEL engine. Neither engine has wheels for every Python and platform."""
 
 import pytest
 
-from forge.embedded import cel_support
+from forge.embedded.cel_engines import Engine, installed_engine
 
-needs_cel = pytest.mark.skipif(not cel_support.is_available(), reason="this machine has no cel-expr-python")
+needs_cel = pytest.mark.skipif(installed_engine() is None, reason="this machine has no CEL engine")
+needs_type_checker = pytest.mark.skipif(
+    installed_engine() is not Engine.CPP, reason="this machine has no cel-expr-python"
+)

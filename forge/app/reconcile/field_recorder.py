@@ -20,7 +20,7 @@ from forge.spec.redaction.plain import is_plain_command, is_plain_setting
 from forge.spec.redaction.values import without_secrets
 
 _NOT_IN_FINGERPRINT = {
-    "cluster": {"stacks", "properties", "pool"},
+    "cluster": {"stacks", "properties", "pool", "allow_unchecked_rules"},
     "service": {"auto_start", "depends_on", "after", "health_check", "health_gate", "job", "from_cluster"}
     | {"restart_on_change", "env_file", "unset_env"},
     "image": {"load", "push", "process"},

@@ -18,7 +18,6 @@ from functools import partial
 from pathlib import Path
 
 import forge
-from forge.embedded import cel_support
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.kernel import linux
 from forge.embedded.process.spec import (
@@ -150,8 +149,6 @@ class EmbeddedClusters:
         cancel: Cancel,
     ) -> ClusterApi:
         """Wait for the daemon's kubeconfig, store it, and return an API client once the cluster is ready."""
-        if not cel_support.is_available():
-            progress(WarningNote(cel_support.WARNING))
         config = self._wait_for_kubeconfig(folder, wanted, status, cancel)
         folder.write_file("kubeconfig", config.text())
         api = ClusterApi(config)

@@ -92,6 +92,7 @@ class StepResource(Frozen):
         cluster_steps: Returns all steps of the same cluster, in order.
         sources: The template variables under `clusters` and `authorities` that the step reads, as paths.
         key: The lab's random key, for hashes that may cover a secret.
+        allows_unchecked_rules: True if the cluster accepts objects whose CEL rules cannot be checked.
     """
 
     cluster: str
@@ -107,3 +108,4 @@ class StepResource(Frozen):
     cluster_steps: Callable[[], Sequence[StepResource]] = field(default=tuple, repr=False, compare=False)
     sources: tuple[tuple[str, ...], ...] = ()
     key: bytes = field(default=b"", repr=False, compare=False)
+    allows_unchecked_rules: bool = False

@@ -57,6 +57,7 @@ spec:
       properties: {region: us, list: [{a: 1}], nested: {deep: [true, null, 1.5]}}
       driver: kind
       flatNetwork: mesh
+      allowUncheckedRules: true
       pool: 172.30.200.0/24
       nodeImage: kindest/node:v1
       kindConfig: {networking: {ipFamily: ipv4}}

@@ -18,7 +18,7 @@ from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse, Stream
 from forge.embedded.api.handlers.paths import RequestInfo
 from forge.embedded.api.operations import options
 from forge.embedded.api.resources import Resource
-from forge.embedded.api.schema.rules import unenforced_warnings
+from forge.embedded.api.schema.skipped_rules import collecting_skipped_rules
 
 
 @dataclass(slots=True)
@@ -59,11 +59,11 @@ class Dispatcher:
         resource = self._find(target)
         _check_verb(request, resource, verb)
         request.target = replace(target, verb=verb)
-        reply = verbs.serve(RequestContext(self.cluster, self.auth, request, resource, self.logs), verb)
+        with collecting_skipped_rules() as skipped:
+            reply = verbs.serve(RequestContext(self.cluster, self.auth, request, resource, self.logs), verb)
         if resource.custom is not None and resource.custom.warning:
             reply.warnings.append(resource.custom.warning)
-        if resource.custom is not None and verb in ("create", "update", "patch"):
-            reply.warnings += unenforced_warnings([resource.custom.schema])
+        reply.warnings += skipped
         return reply
 
     def _authorize_path(self, request: ApiRequest) -> None:

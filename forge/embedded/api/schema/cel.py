@@ -10,7 +10,8 @@ from functools import cache, lru_cache
 from importlib import import_module
 from typing import Any, Final
 
-from forge.embedded.api.schema.cel_library import functions
+from forge.embedded.api.schema.cel_library import FUNCTIONS
+from forge.embedded.api.schema.cel_source import code_of
 from forge.embedded.api.schema.cel_tree import CelNode, read
 from forge.embedded.api.schema.model import Schema
 from forge.frozen import Frozen
@@ -19,10 +20,22 @@ KINDS: Final = {"BOOL": "bool", "STRING": "string", "DYN": "dyn"}
 STATUS: Final = re.compile(r"^[A-Z_]+: (.*?)(?: \[[A-Z_]+\])?$", re.DOTALL)
 NO_KEY: Final = re.compile(r'^Key not found in map : "(.*)"$', re.DOTALL)
 NO_OVERLOAD: Final = re.compile(r"^No matching overloads? found")
+_ONLY_IN_KUBERNETES: Final = re.compile(
+    r"(?<![\w.])(format\.\w+|lists\.range|optional\.unwrap|semver|isSemver)\s*\("
+    r"|\.(distinct|flatten|slice|sort|sortBy|reverse|first|last|unwrapOpt|ip|indexOf|lastIndexOf)\s*\("
+    r"|\.(transformList|transformMap|transformMapEntry|existsOne)\s*\("
+    r"|\.(all|exists|exists_one)(?=\s*\(\s*\w+\s*,\s*\w+\s*,)"
+    r"|\bstring(?=\((ip|cidr)\()"
+)
+"""The calls from Kubernetes' CEL libraries that may not compile here."""
 
 
 class CelError(Exception):
     """A CEL compilation or evaluation error, with cel-go's message."""
+
+
+class CelUnsupported(Exception):
+    """Kubernetes may accept the rule, but this engine cannot evaluate it. Such a rule refuses nothing."""
 
 
 class CelProgram(Frozen):
@@ -50,6 +63,8 @@ def compile_expression(expression: str, self_type: str, old_type: str) -> CelPro
     try:
         program = environment.compile(expression)
     except RuntimeError as error:
+        if "Syntax error" not in str(error) and (missing := _ONLY_IN_KUBERNETES.search(code_of(expression))):
+            raise CelUnsupported(f"the engine has no function {missing[0].strip('.( ')}") from None
         raise CelError(f"compilation failed: {_go_message(str(error))}") from None
     name = program.return_type().name()
     return CelProgram(program, KINDS.get(name, name.lower()), read(program.serialize()))
@@ -70,7 +85,34 @@ def _environment(self_type: str, old_type: str) -> Any:
         for name in ("Strings", "Math", "Optional", "Bindings", "Encoders")
     ]
     variables = {"self": cel.Type(self_type), "oldSelf": cel.Type(old_type)}
-    return cel.NewEnv(variables=variables, extensions=extensions, functions=functions(cel))
+    return cel.NewEnv(variables=variables, extensions=extensions, functions=_declarations(cel))
+
+
+def _declarations(cel: Any) -> list[Any]:
+    kinds = cel.Type
+    types = {
+        "string": kinds.STRING,
+        "bool": kinds.BOOL,
+        "int": kinds.INT,
+        "double": kinds.DOUBLE,
+        "dyn": kinds.DYN,
+    }
+    types |= {
+        "list": kinds.List(kinds.DYN),
+        "strings": kinds.List(kinds.STRING),
+        "opaque": kinds.Map(kinds.STRING, kinds.DYN),
+    }
+    overloads: dict[str, list[Any]] = {}
+    for index, function in enumerate(FUNCTIONS):
+        overload = cel.Overload(
+            id=f"k8s_{function.name}_{index}",
+            return_type=types[function.gives],
+            parameters=[types[name] for name in function.takes],
+            is_member=function.is_method,
+            impl=function.run,
+        )
+        overloads.setdefault(function.name, []).append(overload)
+    return [cel.FunctionDecl(name, declared) for name, declared in overloads.items()]
 
 
 def signature(schema: Schema) -> str:

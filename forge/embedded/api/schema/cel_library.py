@@ -13,88 +13,30 @@ from urllib.parse import parse_qs, urlsplit
 
 from forge.embedded.api.machinery import quantity
 from forge.embedded.api.schema.patterns import compiled
+from forge.frozen import Frozen
 
 ADDRESS: Final = "ip"
 NETWORK: Final = "cidr"
 QUANTITY: Final = "quantity"
 URL: Final = "url"
-type Impl = Callable[..., Any]
 
 
-def functions(cel: Any) -> list[Any]:
-    """Return the declarations of Kubernetes' extra CEL functions, such as `isURL` and `quantity`.
+class Function(Frozen):
+    """One overload of a function. Both CEL engines declare it from these names of its types."""
 
-    *cel* is the CEL engine's module, whose `NewEnv` takes the result.
-    """
-    kinds = cel.Type
-    text, boolean, integer, dyn = kinds.STRING, kinds.BOOL, kinds.INT, kinds.DYN
-    array, opaque = kinds.List(kinds.DYN), kinds.Map(kinds.STRING, kinds.DYN)
-    table: list[tuple[str, Any, list[Any], bool, Impl]] = [
-        ("isSorted", boolean, [array], True, _is_sorted),
-        ("sets.contains", boolean, [array, array], False, lambda a, b: all(item in a for item in b)),
-        ("sets.intersects", boolean, [array, array], False, lambda a, b: any(item in a for item in b)),
-        ("sets.equivalent", boolean, [array, array], False, _equivalent),
-        ("sum", dyn, [array], True, sum),
-        ("min", dyn, [array], True, min),
-        ("max", dyn, [array], True, max),
-        ("find", text, [text, text], True, _find),
-        ("findAll", kinds.List(text), [text, text], True, _find_all),
-        ("findAll", kinds.List(text), [text, text, integer], True, _find_all),
-        ("isURL", boolean, [text], False, _is_url),
-        ("url", opaque, [text], False, lambda s: {URL: _require(s, _is_url, "URL")}),
-        ("getScheme", text, [opaque], True, lambda u: urlsplit(u[URL]).scheme),
-        ("getHost", text, [opaque], True, lambda u: urlsplit(u[URL]).netloc.rpartition("@")[2]),
-        ("getHostname", text, [opaque], True, lambda u: urlsplit(u[URL]).hostname or ""),
-        ("getPort", text, [opaque], True, _port),
-        ("getEscapedPath", text, [opaque], True, lambda u: urlsplit(u[URL]).path),
-        ("getQuery", kinds.Map(text, dyn), [opaque], True, _query),
-        ("isIP", boolean, [text], False, lambda s: _parses(ipaddress.ip_address, s)),
-        ("ip", opaque, [text], False, lambda s: {ADDRESS: str(ipaddress.ip_address(s))}),
-        ("ip.isCanonical", boolean, [text], False, lambda s: str(ipaddress.ip_address(s)) == s),
-        ("family", integer, [opaque], True, lambda a: ipaddress.ip_address(a[ADDRESS]).version),
-        ("isLoopback", boolean, [opaque], True, lambda a: ipaddress.ip_address(a[ADDRESS]).is_loopback),
-        ("isUnspecified", boolean, [opaque], True, lambda a: ipaddress.ip_address(a[ADDRESS]).is_unspecified),
-        ("isLinkLocalMulticast", boolean, [opaque], True, _link_local_multicast),
-        ("isLinkLocalUnicast", boolean, [opaque], True, lambda a: _address(a).is_link_local),
-        ("isGlobalUnicast", boolean, [opaque], True, _global_unicast),
-        ("isCIDR", boolean, [text], False, lambda s: "/" in s and _parses(ipaddress.ip_interface, s)),
-        ("cidr", opaque, [text], False, lambda s: {NETWORK: str(ipaddress.ip_interface(s))}),
-        ("containsIP", boolean, [opaque, text], True, lambda n, a: _contains_ip(n, {ADDRESS: a})),
-        ("containsIP", boolean, [opaque, opaque], True, _contains_ip),
-        ("containsCIDR", boolean, [opaque, text], True, lambda n, o: _contains(n, {NETWORK: o})),
-        ("containsCIDR", boolean, [opaque, opaque], True, _contains),
-        ("prefixLength", integer, [opaque], True, lambda n: _network(n).prefixlen),
-        ("masked", opaque, [opaque], True, lambda n: {NETWORK: str(_network(n))}),
-        ("isQuantity", boolean, [text], False, lambda s: _parses(quantity.parse, s)),
-        ("quantity", opaque, [text], False, _quantity),
-        ("sign", integer, [opaque], True, lambda q: (_value(q) > 0) - (_value(q) < 0)),
-        ("isInteger", boolean, [opaque], True, lambda q: _value(q).denominator == 1),
-        ("asInteger", integer, [opaque], True, _as_integer),
-        ("asApproximateFloat", kinds.DOUBLE, [opaque], True, lambda q: float(_value(q))),
-        ("add", opaque, [opaque, opaque], True, lambda a, b: _wrap_quantity(_value(a) + _value(b))),
-        ("add", opaque, [opaque, integer], True, lambda a, b: _wrap_quantity(_value(a) + b)),
-        ("sub", opaque, [opaque, opaque], True, lambda a, b: _wrap_quantity(_value(a) - _value(b))),
-        ("sub", opaque, [opaque, integer], True, lambda a, b: _wrap_quantity(_value(a) - b)),
-        ("isLessThan", boolean, [opaque, opaque], True, lambda a, b: _value(a) < _value(b)),
-        ("isGreaterThan", boolean, [opaque, opaque], True, lambda a, b: _value(a) > _value(b)),
-        ("compareTo", integer, [opaque, opaque], True, _compare),
-    ]  # fmt: skip
-    return [_declare(cel, name, rows) for name, rows in _by_name(table).items()]
+    name: str
+    takes: tuple[str, ...]
+    gives: str
+    is_method: bool
+    run: Callable[..., Any]
 
 
-def _by_name(table: list[tuple[str, Any, list[Any], bool, Impl]]) -> dict[str, list[Any]]:
-    found: dict[str, list[Any]] = {}
-    for name, *row in table:
-        found.setdefault(name, []).append(row)
-    return found
+def _method(name: str, takes: str, gives: str, run: Callable[..., Any]) -> Function:
+    return Function(name, tuple(takes.split()), gives, is_method=True, run=run)
 
 
-def _declare(cel: Any, name: str, rows: list[Any]) -> Any:
-    overloads = [
-        cel.Overload(id=f"k8s_{name}_{i}", return_type=gives, parameters=takes, is_member=member, impl=impl)
-        for i, (gives, takes, member, impl) in enumerate(rows)
-    ]
-    return cel.FunctionDecl(name, overloads)
+def _global(name: str, takes: str, gives: str, run: Callable[..., Any]) -> Function:
+    return Function(name, tuple(takes.split()), gives, is_method=False, run=run)
 
 
 def _is_sorted(items: list[Any]) -> bool:
@@ -200,3 +142,55 @@ def _as_integer(given: Any) -> int:
     if value.denominator != 1:
         raise ValueError("cannot convert value to integer")
     return int(value)
+
+
+FUNCTIONS: Final = (
+    _method("isSorted", "list", "bool", _is_sorted),
+    _global("sets.contains", "list list", "bool", lambda a, b: all(item in a for item in b)),
+    _global("sets.intersects", "list list", "bool", lambda a, b: any(item in a for item in b)),
+    _global("sets.equivalent", "list list", "bool", _equivalent),
+    _method("sum", "list", "dyn", sum),
+    _method("min", "list", "dyn", min),
+    _method("max", "list", "dyn", max),
+    _method("find", "string string", "string", _find),
+    _method("findAll", "string string", "strings", _find_all),
+    _method("findAll", "string string int", "strings", _find_all),
+    _global("isURL", "string", "bool", _is_url),
+    _global("url", "string", "opaque", lambda s: {URL: _require(s, _is_url, "URL")}),
+    _method("getScheme", "opaque", "string", lambda u: urlsplit(u[URL]).scheme),
+    _method("getHost", "opaque", "string", lambda u: urlsplit(u[URL]).netloc.rpartition("@")[2]),
+    _method("getHostname", "opaque", "string", lambda u: urlsplit(u[URL]).hostname or ""),
+    _method("getPort", "opaque", "string", _port),
+    _method("getEscapedPath", "opaque", "string", lambda u: urlsplit(u[URL]).path),
+    _method("getQuery", "opaque", "opaque", _query),
+    _global("isIP", "string", "bool", lambda s: _parses(ipaddress.ip_address, s)),
+    _global("ip", "string", "opaque", lambda s: {ADDRESS: str(ipaddress.ip_address(s))}),
+    _global("ip.isCanonical", "string", "bool", lambda s: str(ipaddress.ip_address(s)) == s),
+    _method("family", "opaque", "int", lambda a: _address(a).version),
+    _method("isLoopback", "opaque", "bool", lambda a: _address(a).is_loopback),
+    _method("isUnspecified", "opaque", "bool", lambda a: _address(a).is_unspecified),
+    _method("isLinkLocalMulticast", "opaque", "bool", _link_local_multicast),
+    _method("isLinkLocalUnicast", "opaque", "bool", lambda a: _address(a).is_link_local),
+    _method("isGlobalUnicast", "opaque", "bool", _global_unicast),
+    _global("isCIDR", "string", "bool", lambda s: "/" in s and _parses(ipaddress.ip_interface, s)),
+    _global("cidr", "string", "opaque", lambda s: {NETWORK: str(ipaddress.ip_interface(s))}),
+    _method("containsIP", "opaque string", "bool", lambda n, a: _contains_ip(n, {ADDRESS: a})),
+    _method("containsIP", "opaque opaque", "bool", _contains_ip),
+    _method("containsCIDR", "opaque string", "bool", lambda n, o: _contains(n, {NETWORK: o})),
+    _method("containsCIDR", "opaque opaque", "bool", _contains),
+    _method("prefixLength", "opaque", "int", lambda n: _network(n).prefixlen),
+    _method("masked", "opaque", "opaque", lambda n: {NETWORK: str(_network(n))}),
+    _global("isQuantity", "string", "bool", lambda s: _parses(quantity.parse, s)),
+    _global("quantity", "string", "opaque", _quantity),
+    _method("sign", "opaque", "int", lambda q: (_value(q) > 0) - (_value(q) < 0)),
+    _method("isInteger", "opaque", "bool", lambda q: _value(q).denominator == 1),
+    _method("asInteger", "opaque", "int", _as_integer),
+    _method("asApproximateFloat", "opaque", "double", lambda q: float(_value(q))),
+    _method("add", "opaque opaque", "opaque", lambda a, b: _wrap_quantity(_value(a) + _value(b))),
+    _method("add", "opaque int", "opaque", lambda a, b: _wrap_quantity(_value(a) + b)),
+    _method("sub", "opaque opaque", "opaque", lambda a, b: _wrap_quantity(_value(a) - _value(b))),
+    _method("sub", "opaque int", "opaque", lambda a, b: _wrap_quantity(_value(a) - b)),
+    _method("isLessThan", "opaque opaque", "bool", lambda a, b: _value(a) < _value(b)),
+    _method("isGreaterThan", "opaque opaque", "bool", lambda a, b: _value(a) > _value(b)),
+    _method("compareTo", "opaque opaque", "int", _compare),
+)

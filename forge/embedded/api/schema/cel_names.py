@@ -1,13 +1,18 @@
 """Convert field names and values for CEL.
 
 Names that are not CEL identifiers are escaped (`a-b` to `a__dash__b`, `in` to `__in__`) or else inaccessible.
+Since Kubernetes 1.31, a reserved word such as `namespace` also works as it is.
 Rules see only declared fields, and only name and generateName in metadata.
 """
 
 import base64
 import binascii
 import re
+from contextlib import suppress
+from datetime import datetime
 from typing import Any, Final
+
+import durationpy
 
 from forge.embedded.api.schema.model import JSON, Schema
 
@@ -36,25 +41,37 @@ def find_field(schema: Schema, spelled: str) -> Schema | None:
     *spelled* is the escaped name, such as `a__dash__b` for `a-b`.
     """
     direct = schema.properties.get(spelled)
-    if direct is not None and escape(spelled) == spelled:
+    if direct is not None and (escape(spelled) == spelled or spelled in RESERVED):
         return direct
     return next((below for name, below in schema.properties.items() if escape(name) == spelled), None)
 
 
-def to_cel_value(value: Any, schema: Schema, *, root: bool = False) -> Any:
-    """Convert a value for CEL, dropping undeclared fields and escaping names."""
+def to_cel_value(value: Any, schema: Schema, *, root: bool = False, times: bool = False) -> Any:
+    """Convert a value for CEL, dropping undeclared fields and escaping names. *times* parses dates too."""
     if schema.int_or_string or value is None:
         return value
     if isinstance(value, list):
-        return [to_cel_value(item, schema.items) for item in value] if schema.items else value
+        return [to_cel_value(item, schema.items, times=times) for item in value] if schema.items else value
     if isinstance(value, dict):
-        return _map(value, schema, root=root)
+        return _map(value, schema, root=root, times=times)
     if isinstance(value, str) and schema.type == "string" and schema.raw.get("format") == "byte":
         try:
             return base64.b64decode(value)
         except binascii.Error:
             return b""
+    if isinstance(value, str) and times:
+        return _time(value, schema.raw.get("format"))
     return _double(value) if schema.type == "number" and isinstance(value, int) else value
+
+
+def _time(text: str, format_: object) -> object:
+    """Return a date or a duration as its Python value. Any other text stays as it is."""
+    with suppress(ValueError, OverflowError):
+        if format_ == "duration":
+            return durationpy.from_str(text)
+        if format_ in ("date", "date-time"):
+            return datetime.fromisoformat(text.upper() if format_ == "date-time" else f"{text}T00:00:00Z")
+    return text
 
 
 def _double(value: int) -> float:
@@ -64,9 +81,9 @@ def _double(value: int) -> float:
         return float("inf") if value > 0 else float("-inf")
 
 
-def _map(value: JSON, schema: Schema, *, root: bool) -> JSON:
+def _map(value: JSON, schema: Schema, *, root: bool, times: bool) -> JSON:
     if schema.additional is not None:
-        return {key: to_cel_value(inner, schema.additional) for key, inner in value.items()}
+        return {key: to_cel_value(inner, schema.additional, times=times) for key, inner in value.items()}
     seen = {}
     for key, inner in value.items():
         below = schema.properties.get(key)
@@ -76,7 +93,9 @@ def _map(value: JSON, schema: Schema, *, root: bool) -> JSON:
         if key == "metadata" and (root or schema.embedded):
             seen[name] = _visible_metadata(inner)
         else:
-            seen[name] = to_cel_value(inner, below)
+            seen[name] = to_cel_value(inner, below, times=times)
+        if key in RESERVED:
+            seen[key] = seen[name]
     return seen
 
 

@@ -8,8 +8,11 @@ from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from typing import Any, Final
 
-from forge.embedded.api.schema.cel import CelError, CelProgram, compile_expression, signature
+from forge.embedded import cel_engines
+from forge.embedded.api.schema import cel_rust
+from forge.embedded.api.schema.cel import CelError, CelProgram, CelUnsupported, compile_expression, signature
 from forge.embedded.api.schema.cel_names import find_field
+from forge.embedded.api.schema.cel_rust import RustRule
 from forge.embedded.api.schema.cel_tree import CelNode
 from forge.embedded.api.schema.model import Schema
 from forge.frozen import Frozen
@@ -34,12 +37,14 @@ class CompiledRule(Frozen):
         absent: The program to run when it has none, as on create.
         result: The CEL type of the rule's result, such as `bool`.
         transition: True if the rule references oldSelf.
+        parses_times: True if the engine needs dates and durations as Python values, and not as text.
     """
 
     present: CelProgram
     absent: CelProgram
     result: str
     transition: bool
+    parses_times: bool = False
 
     def evaluate(self, this: Any, old: Any, *, existed: bool) -> Any:
         program = self.present if existed else self.absent
@@ -47,8 +52,13 @@ class CompiledRule(Frozen):
 
 
 @lru_cache(maxsize=1024)
-def compile_rule(expression: str, schema: Schema, optional_old: bool) -> CompiledRule:
-    """Compile a rule for values of *schema*. Raises CelError."""
+def compile_rule(expression: str, schema: Schema, optional_old: bool) -> CompiledRule | RustRule:
+    """Compile a rule for values of *schema*. Raises CelError or CelUnsupported."""
+    engine = cel_engines.installed_engine()
+    if engine is None:
+        raise CelUnsupported("no CEL engine is installed")
+    if engine is cel_engines.Engine.RUST:
+        return cel_rust.compile_rule(expression, optional_old=optional_old)
     self_type = signature(schema)
     old_type = "dyn" if optional_old else self_type
     plain = compile_expression(expression, self_type, old_type)

@@ -6,37 +6,29 @@ rules are skipped for values that an update leaves unchanged (ratcheting).
 
 import json
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import cache
 from typing import Any, Final
 
-from forge.embedded import cel_support
 from forge.embedded.api.schema.causes import duplicate, forbidden, invalid, required
-from forge.embedded.api.schema.cel import CelError
+from forge.embedded.api.schema.cel import CelError, CelUnsupported
 from forge.embedded.api.schema.cel_names import to_cel_value
-from forge.embedded.api.schema.cel_rule import CompiledRule, compile_rule
+from forge.embedded.api.schema.cel_rule import compile_rule
 from forge.embedded.api.schema.field_path import FieldPath
 from forge.embedded.api.schema.model import ABSENT, JSON, Cause, Schema, ValidationRule
+from forge.embedded.api.schema.skipped_rules import note_skipped
 from forge.embedded.api.ssa.shapes import json_equal
-from forge.frozen import Frozen
 
 FIELD_PATH: Final = re.compile(r"\.([A-Za-z_][\w-]*)|\['([^']*)'\]|\[(\d+)\]")
-
-
-class RuleInput(Frozen):
-    """The values of `self` and `oldSelf`, and whether an old value exists."""
-
-    this: Any
-    old: Any
-    existed: bool
 
 
 def run_rules(obj: JSON, schema: Schema, old: JSON | None) -> Iterator[Cause]:
     """Yield the violations of a custom resource's CEL rules, outermost first.
 
-    *old* is None on create. Yields nothing if no CEL engine is installed.
+    *old* is None on create. A rule that cannot be evaluated is noted as skipped.
     """
-    if cel_support.is_available():
-        yield from _run(obj, schema, FieldPath(), ABSENT if old is None else old, root=True)
+    return _run(obj, schema, FieldPath(), ABSENT if old is None else old, root=True)
 
 
 def has_rules(schema: Schema) -> bool:
@@ -44,14 +36,6 @@ def has_rules(schema: Schema) -> bool:
         return True
     below = [schema.items, schema.additional, *(s for n, s in schema.properties.items() if n != "metadata")]
     return any(has_rules(s) for s in below if s is not None)
-
-
-def unenforced_warnings(schemas: Iterable[Schema]) -> list[str]:
-    """Return a warning for the client if the schemas have CEL rules but no CEL engine is installed.
-
-    Returns [] otherwise.
-    """
-    return [cel_support.WARNING] if not cel_support.is_available() and any(map(has_rules, schemas)) else []
 
 
 def _run(value: Any, schema: Schema, location: FieldPath, old: Any, *, root: bool = False) -> Iterator[Cause]:
@@ -83,24 +67,28 @@ def _old_items(value: list[Any], schema: Schema, old: Any) -> list[Any]:
 
 
 def _run_at(value: Any, schema: Schema, location: FieldPath, old: Any, *, root: bool) -> Iterator[Cause]:
-    values = RuleInput(
-        to_cel_value(value, schema, root=root),
-        None if old is ABSENT else to_cel_value(old, schema, root=root),
-        existed=old is not ABSENT and old is not None,
-    )
+    existed = old is not ABSENT and old is not None
     unchanged = old is not ABSENT and json_equal(value, old)
+
+    @cache
+    def converted(*, times: bool) -> tuple[Any, Any]:
+        before = None if old is ABSENT else to_cel_value(old, schema, root=root, times=times)
+        return to_cel_value(value, schema, root=root, times=times), before
+
+    def evaluate(expression: str, rule: ValidationRule) -> Any:
+        program = compile_rule(expression, schema, rule.optional_old)
+        return program.evaluate(*converted(times=program.parses_times), existed=existed)
+
     for rule in schema.rules:
         try:
-            program = compile_rule(rule.rule, schema, rule.optional_old)
-        except CelError as error:
-            # A CRD stored by another installation may have rules that this one cannot compile.
-            yield invalid(location.field, schema.type, _error_message(str(error), rule))
+            is_transition = compile_rule(rule.rule, schema, rule.optional_old).transition
+        # A CRD that was stored with the other engine may have a rule that this one cannot compile.
+        except (CelError, CelUnsupported) as error:
+            note_skipped(rule.rule, str(error).partition("\n")[0])
             continue
-        if program.transition and not values.existed and not rule.optional_old:
+        if (is_transition and not existed and not rule.optional_old) or (unchanged and not is_transition):
             continue
-        if unchanged and not program.transition:
-            continue
-        if message := _evaluate(rule, program, values, schema):
+        if message := _violation(rule, evaluate):
             yield _cause(rule.reason, _resolve_field_path(location, rule.field_path), schema.type, message)
 
 
@@ -112,27 +100,30 @@ def _cause(reason: str, field: str, kind: str, message: str) -> Cause:
     return duplicate(field, kind) if reason == "FieldValueDuplicate" else invalid(field, kind, message)
 
 
-def _evaluate(rule: ValidationRule, program: CompiledRule, values: RuleInput, schema: Schema) -> str:
-    """Run one CEL validation rule, and return "" if it passes or else the message for the client.
+def _violation(rule: ValidationRule, evaluate: Callable[[str, ValidationRule], Any]) -> str:
+    """Run one CEL validation rule, and return the message for the client, or "" if the rule refuses nothing.
 
-    A rule that cannot be evaluated fails with the evaluation error.
+    As in Kubernetes, an error such as a missing field refuses the object.
     """
     try:
-        if program.evaluate(values.this, values.old, existed=values.existed) is True:
-            return ""
+        result = evaluate(rule.rule, rule)
+    except CelUnsupported as error:
+        note_skipped(rule.rule, str(error))
+        return ""
     except CelError as error:
         return _error_message(str(error), rule)
-    return _evaluate_message(rule, values, schema) or _message(rule)
+    if not isinstance(result, bool):
+        note_skipped(rule.rule, "its result is not true or false")
+    return (_computed_message(rule, evaluate) or _message(rule)) if result is False else ""
 
 
-def _evaluate_message(rule: ValidationRule, values: RuleInput, schema: Schema) -> str:
+def _computed_message(rule: ValidationRule, evaluate: Callable[[str, ValidationRule], Any]) -> str:
     """Evaluate messageExpression. Returns "" if it is missing, fails or is not a single line."""
     if not rule.message_expression:
         return ""
     try:
-        expression = compile_rule(rule.message_expression, schema, rule.optional_old)
-        message = expression.evaluate(values.this, values.old, existed=values.existed)
-    except CelError:
+        message = evaluate(rule.message_expression, rule)
+    except CelError, CelUnsupported:
         return ""
     text = message.strip() if isinstance(message, str) else ""
     return "" if "\n" in text else text
@@ -161,24 +152,25 @@ def validate_rules(schema: Schema, path: str, within: str = "") -> Iterator[Caus
     """Yield the errors in the CEL rules at *path* in a CRD, such as a rule that does not yield a boolean.
 
     *within* is the path of an enclosing list that has no map keys, or empty. The items of such a list cannot
-    be matched with their old values, so rules in it may not use `oldSelf`. Without a CEL engine, the rules
-    are not compiled.
+    be matched with their old values, so rules in it may not use `oldSelf`.
     """
     for index, rule in enumerate(schema.rules):
         where = f"{path}.x-kubernetes-validations[{index}]"
         yield from _validate_text(rule, where)
-        if not cel_support.is_available():
+        try:
+            message = _compile_error(rule, rule.rule, "bool", schema)
+        except CelUnsupported as error:
+            note_skipped(rule.rule, str(error))
             continue
-        if message := _compile_error(rule, rule.rule, "bool", schema):
+        if message:
             yield Cause(f"{where}.rule", "FieldValueInvalid", f"Invalid value: {_go_repr(rule)}: {message}")
-        elif within and compile_rule(rule.rule, schema, rule.optional_old).transition:
+        elif within and rule.rule.strip() and compile_rule(rule.rule, schema, rule.optional_old).transition:
             detail = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {within}"
             yield invalid(f"{where}.rule", rule.rule, detail)
-        if rule.message_expression and (
-            message := _compile_error(rule, rule.message_expression, "string", schema)
-        ):
-            field = f"{where}.messageExpression"
-            yield Cause(field, "FieldValueInvalid", f"Invalid value: {_go_repr(rule)}: {message}")
+        with suppress(CelUnsupported):  # the rule's plain message is used instead
+            if message := _compile_error(rule, rule.message_expression, "string", schema):
+                field = f"{where}.messageExpression"
+                yield Cause(field, "FieldValueInvalid", f"Invalid value: {_go_repr(rule)}: {message}")
 
 
 def _validate_text(rule: ValidationRule, where: str) -> Iterator[Cause]:

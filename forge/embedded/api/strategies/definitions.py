@@ -10,7 +10,6 @@ from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.operations import documents
 from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
-from forge.embedded.api.schema.rules import unenforced_warnings
 from forge.embedded.api.strategies import definition_rules as rules
 
 _APPROVAL = "api-approved.kubernetes.io"
@@ -185,13 +184,6 @@ def _validate_update(new: Json, old: Json) -> list[Cause]:
     return found
 
 
-def _warn(document: Json) -> list[str]:
-    versions = dig(document, "spec", "versions") or []
-    return unenforced_warnings(
-        documents.read_schema(dig(v, "schema", "openAPIV3Schema") or {}) for v in versions
-    )
-
-
 def _text(value: Any) -> str:
     return str(value or "")
 
@@ -202,7 +194,6 @@ register(
         default=_default,
         create=_create,
         update=_update,
-        warn=_warn,
         validate=_validate,
         validate_update=_validate_update,
         generation=True,

@@ -19,6 +19,16 @@ FOUND = [
     ("^[[:digit:]]$", "x", False),
     ("^[[a]$", "[", True),
     ("^[a&&b]+$", "a&b", True),
+    ("^(?i)(true|false)$", "TRUE", True),
+    ("^(a(?i)b|c)d$", "Cd", True),
+    ("^(a(?i)b|c)d$", "cD", False),
+    ("^(a(?i)b|c)d$", "Abd", False),
+    (r"^[\w-.]+$", "a-b.c", True),
+    (r"^[\p{L}\p{N}]+\PL$", "é٣!", True),
+    (r"^\p{Lu}$", "é", False),
+    (r"^\Qa.b\E\x{e9}$", "a.bé", True),
+    ("^[]a]$", "]", True),
+    ("^(?<name>a)$", "a", True),
 ]
 
 

@@ -6,9 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from forge.embedded.api.schema.skipped_rules import collecting_skipped_rules
 from forge.embedded.api.schema.structural import SchemaInvalid, parse, read_root
 from forge.embedded.api.schema.validate import validate
-from tests.kit.cel import needs_cel
+from tests.kit.cel import needs_cel, needs_type_checker
 
 pytestmark = needs_cel
 
@@ -28,6 +29,7 @@ FIELDS: dict[str, Any] = {
     "env": {"type": "object", "additionalProperties": {"type": "string"}},
     "a-b": {"type": "integer"},
     "in": {"type": "string"},
+    "namespace": {"type": "string"},
     "inner": {"type": "object", "properties": {"x": {"type": "integer"}}},
 }
 AT = "spec.validation.openAPIV3Schema.properties[spec]"
@@ -75,8 +77,10 @@ HOLDS = [
     ("isCIDR(self.name) && cidr(self.name).prefixLength() == 24", {"name": "10.1.2.0/24"}),
     ("self.name.find('[0-9]+') == '12' && self.name.findAll('[a-z]') == ['a', 'b']", {"name": "a12b"}),
     ("self.name.lowerAscii() == 'ab' && self.name.split('')[0] == 'A'", {"name": "AB"}),
-    ("'%s-%d'.format([self.name, self.size]) == 'a-1'", {"name": "a", "size": 1}),
-    ("cel.bind(n, self.size, n + n == 4)", {"size": 2}),
+    ("size(self.name) == 4 && self.name.size() == 4 && 'size(a)' == 'size' + '(a)'", {"name": "café"}),
+    (r"self.name.matches(r'^(?i)[\w-.]+$')", {"name": "A-b.c"}),
+    ("self.?inner.x.orValue(7) == 1 && self.env[?'a'].orValue('') == ''", {"inner": {"x": 1}, "env": {}}),
+    ("has(self.namespace) && self.__namespace__ == 'a'", {"namespace": "a"}),
     ("sets.contains(self.list, [1]) && sets.equivalent(self.list, [2, 1])", {"list": [1, 2]}),
     ("ip.isCanonical(self.name)", {"name": "10.1.2.3"}),
     ("self.note == null", {"note": None}),
@@ -88,6 +92,40 @@ def test_a_rule_that_holds(rule: str, spec: dict[str, Any]) -> None:
     assert judged({"rule": rule}, spec) == []
     (told,) = judged({"rule": f"!({rule})", "message": "no"}, spec)
     assert told == 'Invalid value: "object": no'
+
+
+@needs_type_checker
+@pytest.mark.parametrize(
+    "rule", ["'%s-%d'.format([self.name, self.size]) != 'a-2'", "cel.bind(n, self.size, n + n != 4)"]
+)
+def test_a_rule_that_only_the_preferred_engine_has(rule):
+    assert judged({"rule": rule, "message": "no"}, {"name": "a", "size": 2}) == [
+        'Invalid value: "object": no'
+    ]
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        "!format.qualifiedName().validate(self.name).hasValue()",
+        "isSemver(self.name)",
+        "self.env.all(k, v, k == v)",
+    ],
+)
+def test_a_rule_that_the_engine_lacks_refuses_nothing_and_is_named(rule):
+    with collecting_skipped_rules() as warnings:
+        assert judged({"rule": rule}, {"name": "?", "env": {"a": "b"}}) == []
+    assert [rule in warning for warning in warnings] == [True]
+
+
+def test_a_loop_goes_on_after_an_item_without_the_key():
+    assert judged({"rule": "['a', 'b'].exists(k, self.env[k] == 'x')"}, {"env": {"b": "x"}}) == []
+
+
+def test_a_syntax_error_refuses_the_definition():
+    with pytest.raises(SchemaInvalid) as refused:
+        parse(schema({"rule": "self.?size >"}))
+    assert "Syntax error" in refused.value.causes[0].message
 
 
 REFUSED = [
@@ -126,6 +164,7 @@ REFUSED = [
 ]
 
 
+@needs_type_checker
 @pytest.mark.parametrize(("rule", "told"), REFUSED, ids=[rule for rule, _ in REFUSED])
 def test_a_rule_that_cannot_be_compiled_refuses_the_definition(rule: str, told: str) -> None:
     with pytest.raises(SchemaInvalid) as refused:
@@ -186,12 +225,12 @@ def test_a_message_may_be_computed_and_falls_back() -> None:
     ]
 
 
-def test_a_stored_rule_that_does_not_compile_rejects_all_writes() -> None:
-    stored = read_root(schema({"rule": "self.zz > 1", "message": "never"}))
-    (cause,) = validate({"spec": {}}, stored)
-    assert cause.message.endswith("evaluating rule: never")
+@needs_type_checker
+def test_a_stored_rule_that_does_not_compile_refuses_nothing() -> None:
+    assert validate({"spec": {}}, read_root(schema({"rule": "self.zz > 1"}))) == []
 
 
+@needs_type_checker
 def test_numbers_out_of_range_are_violations_or_infinite() -> None:
     assert judged({"rule": "self.ratio > 1.0"}, {"ratio": 2**2000}) == []
     (told,) = judged({"rule": "self.size > 1"}, {"size": 2**70})

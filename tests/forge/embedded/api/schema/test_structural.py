@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from forge.embedded.api.schema.structural import SchemaInvalid, parse
-from tests.kit.cel import needs_cel
+from tests.kit.cel import needs_type_checker
 
 AT = "spec.validation.openAPIV3Schema"
 
@@ -135,7 +135,7 @@ REFUSED = [
             )
         ],
         id="a rule on a field that is not declared",
-        marks=needs_cel,
+        marks=needs_type_checker,
     ),
 ]
 

@@ -9,7 +9,7 @@ import pytest
 from hatchling.builders.wheel import WheelBuilder
 from packaging.requirements import Requirement
 
-from forge.embedded import cel_support
+from forge.embedded import cel_engines
 from tests.forge.embedded.in_process_api import InProcessApi
 from tests.forge.kit.embedded_cluster import definition
 from tests.kit.release import ROOT
@@ -20,7 +20,7 @@ WIDGETS = "/apis/lab.test/v1/namespaces/default/widgets"
 
 @pytest.mark.parametrize("rules", [[], [{"rule": "self > 0"}]])
 def test_every_write_warns_about_skipped_rules(monkeypatch, tmp_path, rules):
-    monkeypatch.setattr(cel_support, "is_available", lambda: False)
+    monkeypatch.setattr(cel_engines, "installed_engine", lambda: None)
     schema = {
         "type": "object",
         "properties": {"size": {"type": "integer", "x-kubernetes-validations": rules}},
@@ -32,13 +32,19 @@ def test_every_write_warns_about_skipped_rules(monkeypatch, tmp_path, rules):
         api.settle()
         responses += [api.ask("POST", WIDGETS, widget), api.ask("PATCH", f"{WIDGETS}/w", {"size": -1})]
         assert api.ask("PATCH", f"{WIDGETS}/w", {"size": "large"}).code == 422
-    warnings = [cel_support.WARNING] if rules else []
+    warnings = ['the validation rule "self > 0" was not checked: no CEL engine is installed'] if rules else []
     assert [(r.code, r.warnings) for r in responses] == [(201, warnings), (201, warnings), (200, warnings)]
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("libc", "python", "required"), [("glibc", "3.14", True), ("glibc", "3.15", False), ("", "3.14", False)]
+    ("libc", "python", "required"),
+    [
+        ("glibc", "3.14", ["cel-expr-python"]),
+        ("glibc", "3.15", ["common-expression-language"]),
+        ("", "3.14", []),
+        ("", "3.15", []),
+    ],
 )
 def test_the_engine_is_required_only_where_it_has_wheels(monkeypatch, tmp_path, libc, python, required):
     monkeypatch.setattr(platform, "libc_ver", lambda: (libc, ""))
@@ -48,6 +54,6 @@ def test_the_engine_is_required_only_where_it_has_wheels(monkeypatch, tmp_path, 
         metadata = message_from_bytes(
             wheel.read(next(n for n in wheel.namelist() if n.endswith("/METADATA")))
         )
-    system = {"python_version": python, "platform_machine": "x86_64"}
+    system = {"python_version": python, "platform_machine": "x86_64", "sys_platform": "linux"}
     requirements = map(Requirement, metadata.get_all("Requires-Dist"))
-    assert any(r.name == "cel-expr-python" and r.marker.evaluate(system) for r in requirements) == required
+    assert [r.name for r in requirements if "expr" in r.name and r.marker.evaluate(system)] == required
