@@ -168,6 +168,15 @@ class Engine:
         """
         return {name: value for name, value in os.environ.items() if name != DEFAULT_PLATFORM_VARIABLE}
 
+    def own_builder(self) -> dict[str, str]:
+        """Return the variable that selects this engine's own builder, which is named after its context.
+
+        Another builder keeps its result in a cache, and the engine would go on with an older image.
+        """
+        if self.is_podman or not self.endpoint:  # reading the endpoint also finds the context
+            return {}
+        return {"BUILDX_BUILDER": self._context or "default"}
+
     def run(
         self,
         *args: str,

@@ -80,4 +80,6 @@ def archive(files: dict[str, Path]) -> bytes:
 def build_from_alpine(engine: Engine, tag: str, *instructions: str) -> None:
     """Build the image *tag* from Alpine and these Containerfile instructions. Raises EngineError."""
     recipe = "\n".join((f"FROM {_ALPINE}", *instructions))
-    engine.run("build", f"--tag={tag}", "-", stdin=recipe.encode(), timeout_s=_BUILD_S)
+    engine.run(
+        "build", f"--tag={tag}", "-", stdin=recipe.encode(), env=engine.own_builder(), timeout_s=_BUILD_S
+    )

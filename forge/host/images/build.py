@@ -34,11 +34,12 @@ def build_image(engine: Engine, image: ImageResource, progress: Progress, cancel
         raise ValueError(f"image {reference} has no build recipe")
     _require_client(engine)
     dockerfile = containerfile(reference, recipe)
+    own_builder = engine.own_builder()
     argv = engine.argv("build", "--tag", reference)
     env = {**engine.client_environ(), **{name: value.reveal() for name, value in recipe.args.items()}}
     flags = build_flags(reference, recipe)
     argv += flags.argv
-    env |= flags.env
+    env |= flags.env | own_builder
     masked = [*recipe.args.values(), *flags.masked]
     if engine.is_podman:
         builder = Builder.PODMAN
