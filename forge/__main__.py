@@ -6,6 +6,9 @@ import os
 import signal
 import sys
 
+_LAZY_IMPORTERS = frozenset({"forge", "kubernetes", *sys.stdlib_module_names})
+"""The packages whose imports wait for their first use. The filter overrules even the `lazy` keyword."""
+
 
 def main() -> None:
     # At Python's default threshold, garbage collection during imports takes a fifth of a short command.
@@ -14,6 +17,10 @@ def main() -> None:
         _reopen_closed_streams()
     if isinstance(sys.stdout, io.TextIOWrapper):  # JSON and YAML are UTF-8 in every locale
         sys.stdout.reconfigure(encoding="utf-8", errors="surrogateescape")
+    if sys.version_info >= (3, 15):
+        # Most commands use few of the modules that they would import. Daemons stay eager.
+        sys.set_lazy_imports_filter(lambda importer, *_: str(importer).partition(".")[0] in _LAZY_IMPORTERS)
+        sys.set_lazy_imports("all")
     try:
         from forge.cli.main import run  # imported here so that an early Ctrl-C prints no traceback
 
