@@ -1,4 +1,4 @@
-# A hub mints a token, two spokes join with it, and the hub reads each spoke's API. Runs on KIND.
+# A hub shares its CA with two spokes, gets a kubeconfig from each, and reads their APIs. Runs on KIND.
 # After `praxis-forge up`, see what the hub read:
 #
 #   praxis-forge cluster kubectl hub -- logs -n fleet job/read-east
@@ -22,13 +22,16 @@ spec:
   images:
     - name: ${env:KUBECTL_IMAGE}
       load: [hub]
+  certificates:
+    authorities:
+      - name: fleet
 
   lists:
     spokes: [east, west]
 
   clusters:
     - name: hub
-      stacks: [invite, read]
+      stacks: [issue, read]
       properties:
         image: ${env:KUBECTL_IMAGE}
         spokes: "{{ lists.spokes }}"  # for-each reads a cluster's properties
@@ -37,44 +40,43 @@ spec:
       stacks: [join]
 
   stacks:
-    invite:
-      description: Mint a token that lets a spoke register itself.
+    issue:
+      description: Publish the fleet's CA on the hub.
       steps:
-        - type: manifest
-          path: manifests/hub.yaml
-        - type: exec
-          command: [kubectl, create, token, joiner, --namespace=fleet, --duration=24h]
-          capture: token
-          secret: true
-          unless: [sh, fleet.sh, token-works]
+        - type: namespace
+          name: fleet
+        - type: secret
+          name: fleet-ca
+          namespace: fleet
+          data:
+            ca.crt: "{{ authorities.fleet.pem }}"
 
     join:
-      description: Use the token to hand the hub a read-only kubeconfig.
-      after: [hub/invite]
+      description: Copy the CA, and write a read-only kubeconfig for the hub.
       steps:
         - type: manifest
           path: manifests/spoke.yaml
+        - type: secret
+          name: fleet-ca
+          namespace: fleet
+          from:
+            cluster: hub
         - type: kubeconfig
           serviceAccount: hub
           namespace: fleet
           target: .forge/runtime/{{ cluster.name }}.kubeconfig
-        - type: exec
-          command: [sh, fleet.sh, join]
-          unless: [sh, fleet.sh, has-joined]
-          undo: [sh, fleet.sh, leave]
-          reads:
-            - .forge/runtime/{{ cluster.name }}.kubeconfig
-          env:
-            TOKEN: "{{ captures.hub.token }}"
-            SPOKE_KUBECONFIG: .forge/runtime/{{ cluster.name }}.kubeconfig
 
     read:
       description: List each spoke's nodes from inside the hub.
-      after: [join]
       steps:
         - type: for-each
           property: spokes
           steps:
+            - type: secret  # waits for the step that writes its file
+              name: "{{ item }}"
+              namespace: fleet
+              files:
+                kubeconfig: .forge/runtime/{{ item }}.kubeconfig
             - type: template-manifest
               path: manifests/reader.yaml
         - type: wait

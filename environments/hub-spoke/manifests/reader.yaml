@@ -1,4 +1,4 @@
-# Lists a spoke's nodes with the kubeconfig that the spoke registered.
+# Lists a spoke's nodes with that spoke's kubeconfig.
 apiVersion: batch/v1
 kind: Job
 metadata:

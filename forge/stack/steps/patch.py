@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Mapping
 from functools import partial
 from operator import not_
-from typing import Any, Literal, Self, final
+from typing import Annotated, Any, Literal, Self, final
 
-from pydantic import Field, model_validator
+from pydantic import Field, WithJsonSchema, model_validator
 
 from forge.errors import Unhealthy
 from forge.plan.interfaces.kube import Kube
@@ -45,9 +45,10 @@ class PatchStep(RunnableStep):
         default=None, exclude_if=not_, description="Label selector such as app=web. Each match is patched."
     )
     namespace: StepLabel | None = Field(default=None, description="Namespace.")
-    patch: Any = Field(
+    patch: Annotated[
+        Any, WithJsonSchema({"anyOf": [{"type": "object"}, {"type": "array", "items": {"type": "object"}}]})
+    ] = Field(
         repr=False,
-        json_schema_extra={"type": ["object", "array"]},
         description="A mapping is a strategic patch, or a merge patch for a custom resource. "
         "A list is a JSON patch.",
     )

@@ -74,9 +74,8 @@ async def test_a_paid_api_needs_a_cap_or_says_that_it_has_none(tmp_path, server)
         await becomes(lambda: is_accepted(next(names), PRICES), False)
 
         assert not await is_accepted("capped", PRICES), "an update lifts no cap"
-        if server is real:  # the embedded server's `has` counts a null as present
-            assert not await is_accepted("empty", PRICES | {"usdPerMonth": None})
-            assert await is_accepted("unpriced", None)
+        assert not await is_accepted("empty", PRICES | {"usdPerMonth": None})
+        assert await is_accepted("unpriced", None)
         assert not await is_accepted("listed", {})
         assert await is_accepted("stored", PRICES, capacityWeight=2)
         assert await is_accepted("capped", PRICES | {"unlimited": True})

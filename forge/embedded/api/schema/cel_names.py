@@ -88,7 +88,7 @@ def _map(value: JSON, schema: Schema, *, root: bool, times: bool) -> JSON:
     for key, inner in value.items():
         below = schema.properties.get(key)
         name = escape(key)
-        if below is None or not name:
+        if below is None or not name or inner is None:  # Kubernetes treats a null field as absent
             continue
         if key == "metadata" and (root or schema.embedded):
             seen[name] = _visible_metadata(inner)

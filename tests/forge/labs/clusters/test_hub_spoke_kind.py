@@ -1,5 +1,6 @@
 """The hub-spoke template on real KIND, and commands on its nodes."""
 
+import base64
 import json
 import shutil
 from pathlib import Path
@@ -35,8 +36,7 @@ def lab(docker, kind, tmp_path_factory):
         first = forge("up")
         yield forge, first.stdout + first.stderr
     finally:
-        last = forge("down", "--verbose")
-    assert 'secret "east" deleted' in last.stdout + last.stderr
+        forge("down")
     assert left_over(docker) == before
     assert not (folder / ".forge").exists()
 
@@ -60,21 +60,28 @@ def test_a_second_up_does_nothing(lab):
     assert "No changes" in lab[0]("up").stdout
 
 
-def test_a_lost_registration_is_repaired_and_the_token_shows_nowhere(lab):
+def test_each_spoke_has_the_hubs_ca(lab):
+    read = ("--", "--namespace=fleet", "get", "secret/fleet-ca", "-ojsonpath={.data}")
+    (data,) = {lab[0]("cluster", "kubectl", name, *read).stdout for name in ("hub", "east", "west")}
+    assert b"BEGIN CERTIFICATE" in base64.b64decode(json.loads(data)["ca.crt"])
+
+
+def test_a_deleted_account_gets_the_hub_a_new_token_that_shows_nowhere(lab):
     forge, shown = lab
-    store = forge.folder / ".forge/secrets"
-    token = json.loads((store / "_captures.json").read_text())["step/hub/invite/02-exec"]["token"]
-    on_hub(forge, "delete", "secret", "west")
-    plan = forge("plan", "--diff", "--output", "json").stdout
-    changed = [change["name"] for change in json.loads(plan)["data"]["changes"]]
-    assert [name for name in changed if "/join/" in name] == ["west/join/03-exec"]
-    repair = forge("up")
-    assert "west" in on_hub(forge, "get", "secrets")
-    signature = token.rpartition(".")[2]
-    assert signature not in shown + plan + repair.stdout + repair.stderr
-    files = [path for path in forge.folder.rglob("*") if path.is_file()]
-    holders = [path for path in files if signature.encode() in path.read_bytes()]
-    assert {(path.is_relative_to(store), path.stat().st_mode & 0o777) for path in holders} == {(True, 0o600)}
+
+    def token():
+        stored = on_hub(forge, "get", "secret/west", "-ojsonpath={.data.kubeconfig}")
+        return json.loads(base64.b64decode(stored))["users"][0]["user"]["token"]
+
+    first = token()
+    forge("cluster", "kubectl", "west", "--", "--namespace=fleet", "delete", "serviceaccount", "hub")
+    plan, repair = forge("plan", "--diff"), forge("up")
+    assert token() != first
+    everything = (
+        shown + plan.stdout + repair.stdout + repair.stderr + (forge.folder / ".forge/state.json").read_text()
+    )
+    assert not any(one.rpartition(".")[2] in everything for one in (first, token()))
+    assert "No changes" in forge("up").stdout
 
 
 def test_a_command_on_nodes_gets_its_values_and_is_undone(lab, docker):

@@ -83,7 +83,7 @@ HOLDS = [
     ("has(self.namespace) && self.__namespace__ == 'a'", {"namespace": "a"}),
     ("sets.contains(self.list, [1]) && sets.equivalent(self.list, [2, 1])", {"list": [1, 2]}),
     ("ip.isCanonical(self.name)", {"name": "10.1.2.3"}),
-    ("self.note == null", {"note": None}),
+    ("!has(self.note)", {"note": None}),
 ]
 
 
