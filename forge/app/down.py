@@ -479,6 +479,9 @@ def _remove(
     on_event = journal.activity.recording(listener.event, is_masked=False)
     work = SchedulerCallbacks(executor.act, lambda *_: None, on_event, time.monotonic)
     outcome = apply(plan.actions, {}, work, parallel=how.parallel, cancel=cancel)
+    for error in outcome.failed.values():
+        if error.code == "FG0407":  # the --timeout of `down` is the grace period, and not this limit
+            error.hint = "check that the engine and the clusters answer, and rerun the command"
     journal.activity.end(outcome)
     return outcome
 

@@ -26,7 +26,7 @@ from forge.spec.suggestions import did_you_mean
 from forge.state import attachments, location
 from forge.state.lock import locked
 from forge.state.model import State
-from forge.state.overrides import OVERRIDES_FILE, Overrides, read_overrides
+from forge.state.overrides import OVERRIDES_FILE, DerivedName, Overrides, read_overrides
 from forge.state.store import FILE as STATE_FILE
 from forge.state.store import StateStore
 from forge.threads import IMPORT_LOCK
@@ -146,7 +146,9 @@ class LocatedLab(Frozen):
             with IMPORT_LOCK:
                 from forge.host.compose import read_project
 
-            return read_project(request, self.root, environ, self.on_read)
+            project = read_project(request, self.root, self.compose_environ(overrides), self.on_read)
+            project.recorded_name = overrides.derived.name if overrides.derived else ""
+            return project
 
         on_demand = () if self.is_for_teardown else (*overrides.on_demand, *self.named)
         loaded = load(
@@ -169,6 +171,14 @@ class LocatedLab(Frozen):
                 raise UsageError("FG0134", f"--set {name}: not in spec.inputs", hint=hint, changed=False)
         return loaded
 
+    def compose_environ(self, overrides: Overrides) -> dict[str, str]:
+        """Return the variables with which Compose reads the lab's files."""
+        derived = overrides.derived
+        # Compose would name the project after a renamed folder, and so mean other volumes than the lab's.
+        is_renamed = derived is not None and derived.project and derived.folder != self.root.name
+        project = {"COMPOSE_PROJECT_NAME": derived.project} if derived and is_renamed else {}
+        return {**project, **os.environ, **overrides.inputs}
+
     def overrides(self) -> Overrides:
         """Return the saved `--set`, `--name` and Compose flags, updated with those of this command."""
         saved = read_overrides(self.state_dir)
@@ -182,13 +192,20 @@ class LocatedLab(Frozen):
                 given, files=self._relative(given.files), env_files=self._relative(given.env_files)
             )
         name = self.options.name or saved.name
-        return Overrides(name=name, inputs=inputs, compose=compose, on_demand=saved.on_demand)
+        return Overrides(
+            name=name, inputs=inputs, compose=compose, on_demand=saved.on_demand, derived=saved.derived
+        )
 
     def _relative(self, paths: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(os.path.relpath(path, self.root) for path in paths)
 
     def save_overrides(
-        self, *, with_compose: bool, on_demand: Iterable[str], project: str, volume_names: dict[str, set[str]]
+        self,
+        *,
+        with_compose: bool,
+        on_demand: Iterable[str],
+        loaded: Loaded,
+        volume_names: dict[str, set[str]],
     ) -> None:
         """Save this command's `--set`, `--name` and Compose flags in the state directory, for later commands.
 
@@ -200,6 +217,15 @@ class LocatedLab(Frozen):
         overrides.on_demand = tuple(sorted({*saved.on_demand, *on_demand}))
         overrides.volume_names = saved.volume_names | volume_names
         is_chosen = overrides.compose != NO_FLAGS
+        project = loaded.compose_name
+        is_named_by_compose = (
+            project and not overrides.name and loaded.source.is_from_compose(("metadata", "name"))
+        )
+        if is_named_by_compose and not (saved.derived and saved.derived.project):
+            only_project = "" if is_chosen or len(loaded.compose_projects) > 1 else project
+            overrides.derived = DerivedName(
+                name=loaded.environment.metadata.name, project=only_project, folder=self.root.name
+            )
         if not saved.project or (saved.is_project_chosen and not is_chosen):
             overrides.project = project
             overrides.is_project_chosen = is_chosen

@@ -15,7 +15,7 @@ from forge.app.live_services import with_replicas
 from forge.app.reconcile.desired import plan_context
 from forge.app.resets import needed_by
 from forge.app.run_options import RunListener, RunOptions
-from forge.app.up import plan, up
+from forge.app.up import RUN, plan, up
 from forge.errors import ForgeError, UsageError
 from forge.kinds import service as service_kind
 from forge.notes import WarningNote
@@ -34,7 +34,7 @@ def start_needs(
     listener: RunListener,
     cancel: Cancel,
     request: RunOptions,
-    command: str = "run",
+    command: str = RUN,
     *,
     rebuilds_running: bool = True,
 ) -> tuple[Plan, RunOutcome]:

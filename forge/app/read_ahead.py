@@ -5,7 +5,6 @@ command starts it first, and this module must not import them. `LocatedLab.load`
 usual, and reuses the result only if the files and variables are still the same.
 """
 
-import os
 from contextlib import suppress
 
 from forge.app.lab import LocatedLab
@@ -34,7 +33,7 @@ def read_compose_ahead(lab: LocatedLab) -> None:
             from forge.host.compose import read_ahead
 
         overrides = lab.overrides()
-        read_ahead(chosen_request(request, overrides.compose), lab.root, {**os.environ, **overrides.inputs})
+        read_ahead(chosen_request(request, overrides.compose), lab.root, lab.compose_environ(overrides))
 
 
 def _first_project(lab: LocatedLab) -> ComposeRequest | None:

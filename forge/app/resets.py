@@ -26,7 +26,7 @@ def jobs_to_reset(lab: LocatedLab, names: Sequence[str], deleted: Collection[Key
     """Return the services that must go with the *deleted* volumes of the services *names*.
 
     Those are the ended services that mount one of the volumes, and the finished jobs that depend on their
-    users. Raises UsageError FG0409 if another service still runs on one of the volumes.
+    users. Raises UsageError FG0963 if another service still runs on one of the volumes.
     """
     declared = _declared(lab, names)
     selected = set(services_to_remove(lab, names, declared))
@@ -35,7 +35,7 @@ def jobs_to_reset(lab: LocatedLab, names: Sequence[str], deleted: Collection[Key
     if running := sorted(name for name in users - selected if found.live[name].is_active):
         command = shlex.join(["praxis-forge", "down", "-v", *sorted(selected), *running])
         raise UsageError(
-            "FG0409",
+            "FG0963",
             f"a volume of {', '.join(sorted(selected))} is also in use by {', '.join(running)}",
             hint=f"to delete the volumes of all of them, run `{command}`",
             changed=False,

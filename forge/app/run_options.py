@@ -5,6 +5,7 @@ They can be imported without the code that plans and applies.
 
 import math
 from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Protocol
 
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, AdaptersFactory
@@ -16,9 +17,13 @@ from forge.frozen import Frozen
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.reports.run import ActionEvent
+from forge.plan.restarts.planning import JobRepeats
 from forge.plan.selection import WHOLE_REACH, Reach
 from forge.plan.values import Key, Owner, Plan
 from forge.state.model import State
+
+if TYPE_CHECKING:
+    from forge.app.reconcile.prepare import PreparedPlan
 
 DEFAULT_PARALLEL = 8
 """The default number of plan actions that run at the same time.
@@ -44,6 +49,14 @@ class RunListener(Frozen):
     applied: Callable[[Mapping[str, str]], None] = lambda _: None
 
 
+class RunGuard(Protocol):
+    """The checks with which tests stop an `up`. Each method raises ForgeError to refuse."""
+
+    def check_plan(self, prepared: PreparedPlan) -> None: ...
+
+    def check_start(self, prepared: PreparedPlan, key: Key) -> None: ...
+
+
 class RunOptions(Frozen):
     """The settings of one `up`, or of a command that is built on it.
 
@@ -65,7 +78,9 @@ class RunOptions(Frozen):
             caller that then tests them itself.
         deletes_data: If True, `up` may delete the data that its plan lists, as `--delete-data` asks.
         takes_over: If True, mount a volume that another folder has kept, or whose generated secret is gone.
-        is_test: If True and the lab is down, it gets empty volumes of its own, which `down` deletes.
+        is_test: If True and the lab is down, it gets empty volumes of its own, which tests delete.
+        job_repeats: For which changes a finished job runs again. `up` and `plan` set it from their command.
+        guard: If set, it may refuse the plan, or the start of a service.
     """
 
     parallel: int = DEFAULT_PARALLEL
@@ -87,6 +102,8 @@ class RunOptions(Frozen):
     deletes_data: bool = False
     takes_over: bool = False
     is_test: bool = False
+    job_repeats: JobRepeats = JobRepeats.FOR_ANY_CHANGE
+    guard: RunGuard | None = None
 
     def factories(self, lab: LocatedLab, owner: Owner) -> RuntimeFactories:
         """Return the functions that open a runtime's host and adapters, and cache them by runtime name."""

@@ -17,7 +17,7 @@ from forge.app.live_services import (
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
-from forge.app.up import plan, require_applicable, up
+from forge.app.up import admit, plan, require_applicable, up
 from forge.errors import ForgeError, LockHeld, UsageError
 from forge.frozen import Frozen
 from forge.notes import WarningNote
@@ -141,7 +141,7 @@ def restart(
 
 
 def _require_restartable(prepared: PreparedPlan) -> None:
-    DeletionPolicy("service restart").admit(prepared.plan)
+    admit(prepared, DeletionPolicy("service restart"))
     require_applicable(prepared, lambda _: None)
 
 

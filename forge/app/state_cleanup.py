@@ -12,6 +12,8 @@ from forge.state import activity
 from forge.state.overrides import BEFORE_TESTS_FILE, OVERRIDES_FILE, forget_compose_flags
 from forge.state.store import CAPTURES, StateStore
 
+APPLIED_SCRIPTS = "cache/applied-scripts.json"
+"""The record of the migrations that a lab's data has run, which stays with that data."""
 _GENERATED_FILES = (
     "cache/wish.*",
     "cache/merged.*",
@@ -25,6 +27,8 @@ _GENERATED_FILES = (
     "cache/mount-listings.*",
     "cache/copied-files.*",
     "cache/code-of-*.json",
+    "cache/start-of-*.json",
+    "cache/files-*.json",
     "cache/source-listings.*",
     "evidence/*.tmp",
     "evidence/*.json",
@@ -41,7 +45,7 @@ _GENERATED_FILES = (
 )
 """Patterns of the files outside `runtime` that Forge writes and `down` deletes.
 
-They include a cache that Forge no longer writes.
+They include caches that Forge no longer writes.
 """
 
 
@@ -68,7 +72,12 @@ def delete_state(store: StateStore, kept: Collection[str], *, has_kept_data: boo
             path.unlink(missing_ok=True)
     _remove_if_empty(store.directory / "runtime")
     keeps_overrides = has_kept_data and forget_compose_flags(store.directory)
-    for pattern in _GENERATED_FILES if keeps_overrides else (*_GENERATED_FILES, OVERRIDES_FILE):
+    patterns = list(_GENERATED_FILES)
+    if not keeps_overrides:
+        patterns.append(OVERRIDES_FILE)
+    if not has_kept_data:
+        patterns.append(APPLIED_SCRIPTS)
+    for pattern in patterns:
         for file in store.directory.glob(pattern):
             atomic.remove(file)
         for parent in PurePath(pattern).parents[:-1]:

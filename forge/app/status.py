@@ -13,6 +13,7 @@ from forge.app.readiness.services import service_health
 from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
 from forge.app.reconcile.volumes_for_tests import volumes_of_tests
+from forge.app.restarts.jobs import Jobs
 from forge.app.restarts.tracker import RestartTracker
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.app.systems import system_of
@@ -32,7 +33,7 @@ from forge.plan.reports.status import (
     with_unfinished_run,
 )
 from forge.plan.resources import ForwardResource
-from forge.plan.restarts.planning import RestartTrigger
+from forge.plan.restarts.planning import JobRepeats, RestartTrigger
 from forge.plan.values import Allocation, Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
 from forge.state.lock import current_holder
@@ -103,6 +104,10 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
         for key in keys
     )
     if is_declared:
+        if desired_state is not None:
+            # Tests rebuild an image without repeating its job, which is no drift while its own files stay.
+            jobs = Jobs(lab, desired_state.spec.spec, desired, observed, state)
+            desired = jobs.spared(JobRepeats.FOR_ITS_OWN_FILES)
         triggers = RestartTracker(lab.state_dir, live_state, desired, clusters, observed).triggers()
         rows = tuple(_with_changed_inputs(one, triggers) for one in rows)
     last = state.last_operation

@@ -10,11 +10,8 @@ import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
-import yaml
-
 from forge.errors import OperationFailed, UsageError
 from forge.spec.compose.sources import DEFAULT_FILES, is_compose_file
-from forge.spec.rules.names import MAX_DERIVED
 from forge.threads import IMPORT_LOCK
 
 _PACKAGES = Path(__file__).parents[2]
@@ -83,17 +80,6 @@ def is_compose(file: Path) -> bool:
         return is_compose_file(file.name, file.read_text("utf-8-sig", errors="replace"))
     except OSError:
         return False
-
-
-def name_that_fits(name: str, compose_file: Path) -> str:
-    """Shorten a lab's name so that `<lab>-<service>-<replica>` is valid for each service of the file."""
-    try:
-        document = yaml.load(compose_file.read_bytes(), yaml.BaseLoader)  # noqa: S506 - it makes only strings
-        longest = max(document["services"], key=len)
-    except OSError, yaml.YAMLError, KeyError, TypeError, ValueError, RecursionError:
-        return name  # `plan` says what is wrong with the file
-    room = MAX_DERIVED - len(f"-{longest}-99")
-    return name[: max(room, 1)].rstrip("-")
 
 
 def is_other_input(file: Path) -> bool:

@@ -29,15 +29,19 @@ from forge.app.user_folders import folder_in_use
 from forge.errors import ForgeError, Unhealthy
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import FLAG, TEST, UP, UP_SERVICES, DeletionPolicy
+from forge.plan.images.layers import expendable_layers
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
+from forge.plan.restarts.planning import JobRepeats
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Owner, Plan, Verb
 from forge.state.model import State
 from forge.state.overrides import restore_after_tests, save_before_tests
+from forge.state.tested import is_used_by_tests
 from forge.threads import IMPORT_LOCK
 
 _MAX_REPAIRS = 2
+RUN = "run"
 _TAKES_PORTS = (Verb.CREATE, Verb.START, Verb.REPLACE)
 
 
@@ -45,6 +49,7 @@ def plan(
     lab: LocatedLab, note: Callable[[str], None], request: RunOptions = DEFAULTS, command: str = UP
 ) -> PreparedPlan:
     """Compute what `up` would do, without locking or changing anything."""
+    request = _for_command(lab, request, command)
     state = lab.store.read()
     if state is not None and state.suspension is not None:
         note("the lab is suspended, so it looks stopped to this plan; `up` resumes it and plans again")
@@ -67,6 +72,18 @@ def plan(
     return prepared
 
 
+def _for_command(lab: LocatedLab, request: RunOptions, command: str) -> RunOptions:
+    """Return the options with the rule by which this command repeats finished jobs."""
+    is_restore = request.trust_builds
+    if command == TEST or is_restore:
+        return replace(request, job_repeats=JobRepeats.NEVER)
+    # Tests rebuild an image without repeating its job. The next `restart web` must not do that for them.
+    is_in_a_test = command == UP and not request.repeats_one_offs and is_used_by_tests(lab.state_dir)
+    if is_in_a_test or (request.only and command != UP_SERVICES):
+        return replace(request, job_repeats=JobRepeats.FOR_ITS_OWN_FILES)
+    return request
+
+
 def _policy(prepared: PreparedPlan, request: RunOptions, command: str) -> DeletionPolicy:
     is_up = DeletionPolicy(command).is_up
     return DeletionPolicy(
@@ -75,6 +92,20 @@ def _policy(prepared: PreparedPlan, request: RunOptions, command: str) -> Deleti
         replaced=request.replace if is_up else (),
         up_command=up_command(prepared.lab, prepared.desired_state.loaded, request if is_up else None),
     )
+
+
+def admit(prepared: PreparedPlan, policy: DeletionPolicy) -> DeletionPolicy:
+    """Check a plan against a command's policy, which also accepts the layers that the command may discard.
+
+    Raises UsageError FG0874.
+    """
+    plan = prepared.plan
+    expendable = expendable_layers(
+        plan, prepared.observed, prepared.named, for_edited_code=policy.command in (TEST, RUN)
+    )
+    others = tuple(action for action in plan.actions if action.change.key not in expendable)
+    admitted = policy.admit(replace(plan, actions=others))
+    return replace(admitted, accepted=admitted.accepted | {(None, str(key)) for key in expendable})
 
 
 def require_applicable(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
@@ -185,6 +216,7 @@ def up(
         reject_project_variable(lab)
     if request.only and command == UP:
         command = "a partial up"
+    request = _for_command(lab, request, command)
     name = _lock_name(lab)
     is_whole = not request.only
     with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set, if_suspended=is_whole):
@@ -230,8 +262,11 @@ def _apply(
     prepared: PreparedPlan, listener: RunListener, cancel: Cancel, request: RunOptions, command: str
 ) -> tuple[Plan, RunOutcome]:
     """Show a plan, and apply it unless the command must refuse it."""
+    guard = request.guard
+    if guard is not None:
+        guard.check_plan(prepared)
     listener.plan(prepared.plan)
-    deletions = _policy(prepared, request, command).admit(prepared.plan)
+    deletions = admit(prepared, _policy(prepared, request, command))
     if rejection := _rejection(prepared, listener.note, request, deletions):
         raise rejection
     _preflight(prepared, listener.note)
@@ -250,6 +285,7 @@ def _apply(
         require_all=request.wait or prepared.desired_state.spec.spec.wait,
         stay_up_s=request.stay_up_s,
         on_applied=listener.applied,
+        before_start=partial(guard.check_start, prepared) if guard else lambda _: None,
     )
     save_failures(prepared.lab, outcome)
     if outcome.failed:
@@ -343,4 +379,5 @@ def _prepare(
         repeats_must_succeed=request.wait,
         left_alone=request.left_alone,
         builds=request.builds,
+        job_repeats=request.job_repeats,
     )

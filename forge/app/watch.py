@@ -14,7 +14,7 @@ from forge.app.lab import LocatedLab
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.up import up
 from forge.errors import OperationFailed, Unhealthy
-from forge.host.source_folders import source_paths
+from forge.host.file_lists import Scope, walk
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import SAVE, UP
 from forge.plan.data_safety.losses import list_files
@@ -167,8 +167,9 @@ class LabWatcher:
                 for path in (mount, *mount.rglob("*")):
                     self._files.track(path)
             for source in map(Path, desired.sources):
-                for path in (source, *source_paths(source, self._lab.state_dir)):
-                    self._files.track_source(path)
+                self._files.track_source(source)
+                for name, _ in walk(source, Scope.SOURCES, self._lab.state_dir):
+                    self._files.track_source(Path(name))
             if isinstance(desired.resource, ServiceResource) and not desired.resource.image:
                 self._procfiles = {self._lab.root / name for name in PROCFILES}
         for path in self._procfiles:

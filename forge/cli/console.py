@@ -76,9 +76,13 @@ class Console:
         self.annotate(getattr(error, "problems", ()))
         # FG0418 means that stdout cannot be written, so that error goes to stderr even in JSON mode.
         if self.is_json and error.code != "FG0418":
-            self._json("Error", self._error_data(error) or error_json(error))
+            self._json("Error", self._error_data(error) or self._with_hint(error_json(error)))
             return
         self.text_error(error)
+
+    def _with_hint(self, data: dict[str, Any]) -> dict[str, Any]:
+        """Return an error's JSON with the flags that make the commands of its hint reach this lab."""
+        return data | {"hint": self.hint(data["hint"])} if data.get("hint") else data
 
     def annotate(self, problems: Iterable[Problem]) -> None:
         """Emit a file annotation for each problem when running in GitHub Actions."""

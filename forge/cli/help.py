@@ -84,9 +84,10 @@ _FOR_FLAGS_OF = {
     },
     "restart": {"-t": "Use `praxis-forge service stop --grace SECONDS SERVICE`, and then `start`."},
     "ps": dict.fromkeys(("--format", "--filter", "--status"), "Use --output json."),
-    "up": dict.fromkeys(
-        ("--no-recreate", "--no-start", "--always-recreate-deps", "--renew-anon-volumes", "-V"), _WITH_ATTACH
-    ),
+    "up": {
+        **dict.fromkeys(("--no-recreate", "--no-start", "--always-recreate-deps"), _WITH_ATTACH),
+        **dict.fromkeys(("--renew-anon-volumes", "-V"), "Use `praxis-forge down SERVICE`, and then `up`."),
+    },
 }
 """Advice about Compose flags whose meaning depends on the command, by command and flag."""
 

@@ -8,6 +8,7 @@ import shlex
 import tempfile
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -16,7 +17,7 @@ from typer import Exit
 
 from forge import api
 from forge.app import one_offs
-from forge.app.compose_project import reject_project_variable
+from forge.app.compose_project import has_other_flags, reject_project_variable
 from forge.app.faults.checks import lapses
 from forge.app.lab import LocatedLab
 from forge.app.logs.bundle import export_logs
@@ -30,7 +31,7 @@ from forge.cli.progress import Detail
 from forge.cli.runner import run_plan
 from forge.cli.session import exit_code
 from forge.cli.signals import SignalCancel, cancel_on_signal
-from forge.errors import ForgeError, Unhealthy
+from forge.errors import ForgeError, Unhealthy, UsageError
 from forge.frozen import Frozen
 from forge.host import foreground
 from forge.notes import WarningNote
@@ -40,7 +41,9 @@ from forge.plan.restarts.command_files import scripts_of
 from forge.plan.services.one_offs import OneOff
 from forge.plan.values import Phase, Plan
 from forge.spec.lifetime import Lifetime
-from forge.testing.old_code import require_current_code
+from forge.spec.problems import ConfigErrors
+from forge.state.store import FILE as STATE_FILE
+from forge.testing.old_code import OldCodeGuard
 from forge.testing.processes import await_listening
 from forge.testing.sharing import SharedLab
 from forge.testing.variables import command_environ
@@ -80,55 +83,63 @@ class LabTest(Frozen):
         # lab that the user did not mean.
         reject_project_variable(self.lab)
         with api.Lab(self.lab, self.options) as opened:
+            was_up = (self.lab.state_dir / STATE_FILE).exists()
             shared = SharedLab.join(opened, self.console.note)
             # `timeout`, `make` and CI runners may send a second signal, on which Forge kills its children and
             # exits. The watchdog is spared, so that it can still clean up the lab.
             with cancel_on_signal(self.console.note_from_signal, shared.watchdog_pids) as cancel:
-                code = self._attempt(shared, cancel)
-                if code:
+                code, has_logs = self._attempt(shared, cancel)
+                if code and has_logs:
                     self._save_logs()
                 try:
                     shared.leave()
                 except ForgeError as error:
                     self.console.text_error(error)
                     return code or exit_code(error)
+        with suppress(ForgeError):
+            if was_up and has_other_flags(self.lab):
+                self.console.note(
+                    "the lab stays on this test's Compose files; `praxis-forge up` returns to yours"
+                )
         return code
 
-    def _attempt(self, shared: SharedLab, cancel: SignalCancel) -> int:
-        began = time.time()
+    def _attempt(self, shared: SharedLab, cancel: SignalCancel) -> tuple[int, bool]:
+        """Return the exit code, and False after a refusal, which the lab's logs would not explain."""
         try:
+            guard = self._guard()
             with shared.turn():
-                shared.start(keep=self.keep, up=partial(self._up, cancel), with_volumes=True)
+                shared.start(keep=self.keep, up=partial(self._up, cancel, guard), with_volumes=True)
             if isinstance(self.command, OneOff) and self.lab.state().faults:
-                self._up(cancel, keep_data=True)  # unlike a whole `up`, this ends no fault
+                self._up(cancel, guard, keep_data=True)  # unlike a whole `up`, this ends no fault
             await_listening(self.lab, self.console.note, cancel)
-            warning = self._require_current_code(began)
+            warning = guard.check_lab()
             shared.begin_command()
             code = self._run_command(cancel)
             # The warning is printed after the command, whose output would otherwise push it off the screen.
             if warning:
                 self.console.note(warning)
-            return code
+            return code, True
         except Exit as failed:
-            return failed.exit_code
+            return failed.exit_code, True
         except ForgeError as error:
             self.console.text_error(error)
-            return exit_code(error)
+            is_refusal = isinstance(error, UsageError | ConfigErrors) or error.code == "FG0945"
+            return exit_code(error), not is_refusal
 
-    def _require_current_code(self, began: float) -> str:
+    def _guard(self) -> OldCodeGuard:
         if isinstance(self.command, OneOff):
             lab = self._lab_with(self.command.service)
             needed = one_offs.needed_services(lab, self.command.service)
-            return require_current_code(lab, began, ignores_edits=self.ignores_edits, only=needed)
+            return OldCodeGuard(lab, ignores_edits=self.ignores_edits, only=needed)
         scripts = scripts_of(shlex.join(self.command), Path.cwd())
-        return require_current_code(self.lab, began, ignores_edits=self.ignores_edits, scripts=scripts)
+        return OldCodeGuard(self.lab, ignores_edits=self.ignores_edits, scripts=scripts)
 
     def _lab_with(self, service: str) -> LocatedLab:
         """Return the lab, set to load a service and its dependencies even if their Compose profile is off."""
         return replace(self.lab, named=(service,))
 
-    def _up(self, cancel: SignalCancel, *, keep_data: bool = False) -> None:
-        options = replace(self.options, wait=True, repeats_one_offs=not keep_data, is_test=True)
+    def _up(self, cancel: SignalCancel, guard: OldCodeGuard, *, keep_data: bool = False) -> None:
+        options = replace(self.options, wait=True, repeats_one_offs=not keep_data, is_test=True, guard=guard)
 
         def bring_up(listener: RunListener, stop: SignalCancel) -> tuple[Plan, RunOutcome]:
             if isinstance(self.command, OneOff):

@@ -97,11 +97,3 @@ def edited_code_error(edits: Mapping[str, Sequence[str]], command: str = "sweep"
     files = sorted(set(chain.from_iterable(edits.values())))
     what = f"the lab has not loaded your edits of {first_few(files)}, so the {command} did not begin"
     return Unhealthy("FG0945", what, why="\n".join(edit_lines(edits)), hint=hint)
-
-
-def edited_migrations_error(edits: Mapping[str, Sequence[str]]) -> Unhealthy:
-    """Return the error FG0945, which refuses a test because jobs ran before their migrations were edited."""
-    files = sorted(set(chain.from_iterable(edits.values())))
-    what = f"the lab has not applied your edits of {first_few(files)}, so the test did not begin"
-    hint = f"run {command_to_run(edits)} and test again, or pass --ignore-edits to test the lab as it is"
-    return Unhealthy("FG0945", what, why="\n".join(edit_lines(edits, "ran")), hint=hint)

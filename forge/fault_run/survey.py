@@ -13,8 +13,8 @@ from forge.fault_run.stores import first_with_data
 from forge.fault_run.workloads import losses_by_step
 from forge.frozen import Frozen
 from forge.host.data_folders import holds_data
+from forge.host.file_lists import is_in_a_database
 from forge.host.mount_writes import changed_files
-from forge.host.source_folders import is_in_a_database
 from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.images.build_inputs import edited_images_in_use
 from forge.plan.readiness.lifetimes import completed_services

@@ -16,6 +16,7 @@ from forge.api.faults import Injection, NothingDropped
 from forge.api.observations import Request
 from forge.api.traffic import recording_since, sender_of
 from forge.app.readiness.waits import configured_uptime_s
+from forge.app.reconcile.volumes_for_tests import made_by_tests
 from forge.errors import ForgeError, Interrupted, LockHeld, Unhealthy
 from forge.fault_run import health, rejections
 from forge.fault_run.health import Ailment, Restart
@@ -389,6 +390,12 @@ def _no_baseline(problem: str, rounds: Rounds, hint: str = "") -> Unhealthy:
     ended = rounds.facts.exited or rounds.services_in(Phase.COMPLETED)
     if ended and rounds.system.traits.is_declared:
         hint += f". If it needs what has exited, run {command_to_run(ended)}"
+    state = rounds.located.store.read()
+    if state is not None and (empty := made_by_tests(state)):
+        hint += (
+            f". These volumes started empty: {', '.join(empty)}. If the request needs your data, "
+            "run `praxis-forge up` first, or give the volume `keep: true` in forge.yaml"
+        )
     what = f"the lab does not work without faults, so the {rounds.command} did not begin"
     return Unhealthy("FG0940", what, why=problem, hint=hint)
 

@@ -2,25 +2,17 @@
 
 import hashlib
 import os
-import re
 import shutil
-from collections.abc import Callable
+from collections.abc import Sequence
 from pathlib import Path
 
-from forge.frozen import Frozen
 from forge.host import command
 
 _TIMEOUT_S = 30.0
 _SUBMODULE = "160000"
-_MISSING = "000000"
-_SHA1_DIGITS = 40
-_UNWATCHED = re.compile(r"\0[hsS] ([^\0]+)")
-"""Matches a file with the flag `assume-unchanged` or `skip-worktree` in the output of `git ls-files -vz`."""
+_MAX_BYTES = 4 * 2**20
 _OF_A_HOOK = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
-"""The environment variables that git sets for a hook, which Forge removes before it runs git.
-
-If a git hook runs Forge, they would make git use the hook's repository instead of the given folder's.
-"""
+"""The variables that git sets for a hook. If one runs Forge, they would select the hook's repository."""
 
 
 def repository_of(folder: Path) -> Path | None:
@@ -29,83 +21,38 @@ def repository_of(folder: Path) -> Path | None:
     return Path(top).resolve() if top else None
 
 
-class Status(Frozen):
-    """How a working tree differs from its commit. Paths are relative to its top.
+def sees(folder: Path) -> bool:
+    """Return True if a folder lies in a working tree, and git does not ignore it as a whole."""
+    repository = repository_of(folder)
+    return repository is not None and (folder == repository or not is_ignored(folder / "any"))
 
-    Attributes:
-        commit: The commit that is checked out, or "" before the first one.
-        changed: The blob id of each file that differs from the commit, or "" if the file is missing or no
-            longer tracked.
-        untracked: Those of the files in `changed` that git neither tracks nor ignores.
+
+def files_below(folder: Path, excluded: Sequence[str]) -> dict[str, tuple[str, bool]]:
+    """Return the files that git does not ignore, with their blob ids and whether git tracks them.
+
+    The id is "" unless the index has the present content. *excluded* has further patterns to ignore.
     """
-
-    commit: str
-    changed: dict[str, str]
-    untracked: list[str]
-
-
-def status(repository: Path, is_wanted: Callable[[str], bool]) -> Status | None:
-    """Run `git status`, and return its result without submodules, or None if it fails.
-
-    It reads only modified files, files that git does not watch, and untracked ones that *is_wanted* picks.
-    """
-    flags = ("-z", "--porcelain=v2", "--branch", "--no-ahead-behind", "--no-renames", "--untracked-files=all")
-    # Without this option, git would lock the index to refresh it, which can fail the user's own git command.
-    entries = _paths(repository, "--no-optional-locks", "status", *flags, "--ignore-submodules=all")
-    if not entries:
-        return None
-    commit = entries[0].removeprefix("# branch.oid ").replace("(initial)", "")
-    digits = len(commit) or _SHA1_DIGITS
-    changed: dict[str, str] = {}
-    untracked = []
-    for entry in entries:
-        if entry.startswith("1 "):
-            _, states, _, _, _, mode, _, staged_id, name = entry.split(" ", 8)
-            digits = len(staged_id)
-            if mode == _MISSING:
-                changed[name] = ""
-            elif mode != _SUBMODULE:
-                changed[name] = staged_id if states[1] == "." else blob_id(repository / name, digits)
-        elif entry.startswith("u "):  # a merge conflict
-            name = entry.split(" ", 10)[-1]
-            changed[name] = blob_id(repository / name, digits)
-        elif entry.startswith("? ") and is_wanted(entry[2:]):
-            name = entry[2:]
-            untracked.append(name)
-            changed[name] = blob_id(repository / name, digits)
-    # `git status` does not look at these files, which often hold a developer's local settings.
-    for name in _UNWATCHED.findall("\0" + _git(repository, "ls-files", "-vz")):
-        if digest := blob_id(repository / name, digits):  # a sparse checkout lacks most of them
-            changed[name] = digest
-    return Status(commit, changed, untracked)
-
-
-def committed_files(repository: Path, commit: str) -> dict[str, str]:
-    """Return the blob id of each file of a commit, by path. An unknown commit has no files."""
-    digests = {}
-    for entry in _paths(repository, "ls-tree", "-r", "-z", commit) if commit.isalnum() else ():
+    flags = ("-zv", "--stage", "--modified", "--others", "--exclude-standard")
+    files: dict[str, tuple[str, bool]] = {}
+    for entry in _paths(folder, "ls-files", *flags, *(f"--exclude={pattern}" for pattern in excluded)):
+        if entry.startswith("? "):
+            if not entry.endswith("/"):  # another repository, such as a worktree
+                files[f"{folder}/{entry[2:]}"] = "", False
+            continue
         details, _, name = entry.partition("\t")
-        mode, _, digest = details.split()
+        tag, mode, digest, _ = details.split()
         if mode != _SUBMODULE:
-            digests[name] = digest
-    return digests
+            # Any other tag is for a file that is modified, or that git does not watch.
+            files[f"{folder}/{name}"] = digest if tag == "H" else "", True
+        elif tag == "H" and (folder / name / ".git").exists():
+            files |= files_below(folder / name, excluded)
+    return {path: one for path, one in files.items() if one[0] or not one[1] or os.path.lexists(path)}
 
 
-def with_submodules(repository: Path) -> list[Path]:
-    """Return the top of a working tree, and those of its checked-out submodules at any depth."""
-    found = [repository]
-    if (repository / ".gitmodules").is_file():
-        for entry in _paths(repository, "config", "-z", "--file=.gitmodules", "--get-regexp", r"\.path$"):
-            folder = (repository / entry.partition("\n")[2]).resolve()
-            if repository in folder.parents and (folder / ".git").exists():
-                found += with_submodules(folder)
-    return found
-
-
-def ignored_paths(folder: Path) -> set[Path]:
+def ignored_paths(folder: Path) -> set[str]:
     """Return the files and folders below a folder that git ignores. A folder stands for its contents."""
     flags = ("-z", "--others", "--ignored", "--exclude-standard", "--directory")
-    return {folder / name for name in _paths(folder, "ls-files", *flags)}
+    return {str(folder / name) for name in _paths(folder, "ls-files", *flags)}
 
 
 def is_ignored(path: Path) -> bool:
@@ -113,21 +60,19 @@ def is_ignored(path: Path) -> bool:
     return bool(_git(path.parent, "check-ignore", "--", f"./{path.name}"))
 
 
-def blob_id(path: Path, digits: int = _SHA1_DIGITS) -> str:
-    """Return a file's git blob id, or "" if the file is unreadable.
+def is_tracked(path: Path) -> bool:
+    return bool(_git(path.parent, "--literal-pathspecs", "ls-files", "--", path.name))
 
-    It is the digest that git's index would hold, so `git add` does not make the file look changed. *digits*
-    is the length of the repository's ids.
-    """
-    algorithm = "sha1" if digits == _SHA1_DIGITS else "sha256"
+
+def blob_id(path: Path) -> str:
+    """Return the digest that git's index would hold for a file, or "" if the file is large or unreadable."""
     try:
-        if not path.is_file():
+        if not path.is_file() or path.stat().st_size > _MAX_BYTES:
             return ""
-        with path.open("rb") as file:
-            header = b"blob %d\0" % os.fstat(file.fileno()).st_size
-            return hashlib.file_digest(file, lambda: hashlib.new(algorithm, header)).hexdigest()
+        content = path.read_bytes()
     except OSError:
         return ""
+    return hashlib.sha1(b"blob %d\0%b" % (len(content), content), usedforsecurity=False).hexdigest()
 
 
 def _paths(folder: Path, *arguments: str) -> list[str]:

@@ -8,6 +8,7 @@ The embedded runtime maps images to commands instead (see service.py).
 
 import hashlib
 import posixpath
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
@@ -29,6 +30,7 @@ from forge.plan.resources import (
     LiveSources,
     PullPolicy,
     Secret,
+    ServiceResource,
 )
 from forge.plan.restarts.live_update import EVERYTHING, rules_for
 from forge.plan.values import Change, Desired, Key, Need, Observed
@@ -43,6 +45,7 @@ if TYPE_CHECKING:
 KIND: Final = "image"
 _OLDER_IMAGE_HINT = "to use the older image, pass --no-build to `up`, `run` or `test`"
 _SAVED_LOGS = "lab-logs"
+_UNREADABLE = re.compile(r"permission denied|can't stat|no permission to read", re.IGNORECASE)
 _DEFAULT_FILES = ("Containerfile", "Dockerfile")
 _BUILD_FILES = (*_DEFAULT_FILES, ".dockerignore")
 
@@ -117,6 +120,7 @@ def _recipe(reference: str, build: Build, context: PlanContext) -> BuildRecipe:
         secrets=tuple(_credential(one.id, one.file, one.value, context) for one in build.secrets),
         ssh=tuple(_credential(one.id, one.path, None, context) for one in build.ssh),
         state_dir=context.state_dir,
+        logs_dir=posixpath.join(context.root, _SAVED_LOGS),
     )
     if context.files is None:
         return recipe
@@ -267,11 +271,27 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     try:
         return context.images.build(resource, context.owner, context.progress, context.cancel)
     except OperationFailed as error:
+        if folder := _data_folder_in(error, resource.build, context):
+            ignore_file = posixpath.join(resource.build.context, ".dockerignore")
+            error.hint = f"a service keeps data in {folder}, so add the line `{folder}` to {ignore_file}"
         # The command that fixes a failing build, such as `uv lock`, may have to run in this very image. The
         # hint therefore says how to use the older image.
         if observed is not None and not context.cancel.is_set():
             error.hint = "; ".join(filter(None, (error.hint, _OLDER_IMAGE_HINT)))
         raise
+
+
+def _data_folder_in(error: OperationFailed, recipe: BuildRecipe, context: ApplyContext) -> str:
+    """Return the writable mount below a build context that the build has failed to read, or ""."""
+    lines = [line for line in (error.why, *error.detail) if _UNREADABLE.search(line)]
+    for desired in context.desired.values():
+        if not isinstance(desired.resource, ServiceResource):
+            continue
+        for mount in desired.resource.mounts:
+            folder = mount.source.removeprefix(f"{posixpath.normpath(recipe.context)}/")
+            if folder != mount.source and not mount.read_only and any(folder in line for line in lines):
+                return folder
+    return ""
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:

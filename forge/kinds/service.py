@@ -245,8 +245,8 @@ def _reject_unmapped(spec: Environment) -> None:
         "FG0501",
         "not every service can run on the embedded runtime",
         why="\n".join(lines),
-        hint="give the service a command and no image, "
-        f"map the image to a command under spec.images, {example}, or use --runtime docker",
+        hint="to run the images, start Docker and use --runtime docker. Without an engine, give the service "
+        f"a command and no image, or map the image to a command under spec.images, {example}",
         changed=False,
     )
 

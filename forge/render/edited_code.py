@@ -1,7 +1,13 @@
-"""Format the warnings about services that may run old code, because files were edited after their start."""
+"""Format the warnings and errors about files that were edited after a service had started."""
 
 import json
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import chain
+
+from forge.errors import Unhealthy
+from forge.plan.data_safety.losses import list_files
+from forge.plan.readiness.lifetimes import command_to_run
 
 _FILES_SHOWN = 10
 
@@ -31,3 +37,81 @@ def edit_warning(files_by_service: Mapping[str, Sequence[str]]) -> str:
     """
     edits = "; ".join(edit_lines(files_by_service))
     return f"the lab may run old code: {edits}. To load the edits, run {restart_command(files_by_service)}"
+
+
+@dataclass(slots=True)
+class OldCode:
+    """The edits that stop a test, by service.
+
+    Attributes:
+        scripts: The migrations and init scripts that only a reset can apply or undo.
+        stores: The services that this reset must empty. "" stands for one that is unknown.
+        volumes: The anonymous volumes that hide the files of a rebuilt image.
+    """
+
+    servers: dict[str, list[str]] = field(default_factory=dict)
+    jobs: dict[str, list[str]] = field(default_factory=dict)
+    scripts: dict[str, list[str]] = field(default_factory=dict)
+    stores: set[str] = field(default_factory=set)
+    has_init_scripts: bool = False
+    volumes: dict[str, list[str]] = field(default_factory=dict)
+
+    def error(self, sources: Mapping[str, Sequence[str]]) -> Unhealthy:
+        """Return the error FG0945. *sources* has the paths to suggest for each `restartOnChange`."""
+        jobs = {name: files for name, files in self.jobs.items() if name not in self.scripts}
+        why = [*edit_lines(self.servers), *edit_lines(jobs, "ran")]
+        why += [f"{line}, and the database keeps what ran then" for line in edit_lines(self.scripts, "ran")]
+        for name, targets in self.volumes.items():
+            why.append(
+                f"the new image of {name} has other files in {', '.join(targets)} than its anonymous volume"
+            )
+        parts = (self.servers, jobs, self.scripts, self.volumes)
+        files = sorted(set(chain.from_iterable(chain.from_iterable(part.values() for part in parts))))
+        verb = "loaded" if self.servers or self.volumes else "applied"
+        what = f"the lab has not {verb} your edits of {list_files(files)}, so the test did not begin"
+        return Unhealthy(
+            "FG0945", what, why="\n".join(why), hint=self._hint(jobs), detail=self._lines_to_paste(sources)
+        )
+
+    def _hint(self, jobs: Collection[str]) -> str:
+        commands = []
+        notes = []
+        if self.scripts:
+            stores = [] if "" in self.stores else sorted(self.stores)
+            commands.append(f"`{' '.join(['praxis-forge down -v', *stores])}`")
+            notes.append(
+                "That reset deletes the database's data. "
+                "To keep it, run `praxis-forge down`: tests then get empty volumes"
+            )
+            if not stores:
+                notes.append("A database in a folder of yours must be emptied by hand")
+            if not self.has_init_scripts:
+                notes.append(
+                    f"If you have rolled the migration back, {command_to_run(self.scripts)} is enough"
+                )
+        # After a reset of the whole lab, the test starts everything anew.
+        if self.volumes and "" not in self.stores:
+            commands.append(f"`praxis-forge down {' '.join(sorted(self.volumes))}`")
+            notes.append("`down SERVICE` deletes what the service has written to its anonymous volumes")
+        if jobs and "" not in self.stores:
+            commands.append(command_to_run(jobs))
+        servers = self.servers.keys() - self.volumes.keys() - self.stores
+        if servers and "" not in self.stores:
+            commands.append(restart_command(servers))
+        run = f"run {' and '.join(commands)} and test again, or pass --ignore-edits to test the lab as it is"
+        return ". ".join([run, *notes])
+
+    def _lines_to_paste(self, sources: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
+        def entries(title: str, paths: Mapping[str, Sequence[str]]) -> list[str]:
+            lines = [
+                f"    - {{name: {name}, restartOnChange: {json.dumps(paths[name])}}}"
+                for name in sorted(paths)
+            ]
+            return ["", title, *lines] if paths else []
+
+        once = dict.fromkeys(self.jobs.keys() | self.scripts.keys(), ())
+        return (
+            *entries("To have tests restart a server after an edit, set this in spec.services:", sources),
+            *entries("If it reloads itself, set this instead:", dict.fromkeys(sources, ())),
+            *entries("If these edits need no new run, as for a seed, set this in spec.services:", once),
+        )

@@ -91,10 +91,7 @@ _WITH_COMPOSE = """\
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment
 
-metadata:
-  # Containers are named after it, so it differs from the Compose project's name.
-  name: {name}-lab
-
+# The lab is named after the Compose project, as in shop-lab, so each worktree has its own.
 include:
   - {file}
 
@@ -118,7 +115,7 @@ def procfile_starter(name: str, file: str) -> str:
     return _FROM_PROCFILE + yaml_text({**header, "include": [entry], "spec": {"wait": True}})
 
 
-def compose_starter(name: str, file: str, choice: ComposeRequest = NO_FLAGS) -> str:
+def compose_starter(file: str, choice: ComposeRequest = NO_FLAGS) -> str:
     """Return a forge.yaml that includes the Compose file beside it.
 
     Args:
@@ -131,7 +128,7 @@ def compose_starter(name: str, file: str, choice: ComposeRequest = NO_FLAGS) -> 
             f"{key}: {json.dumps(value, ensure_ascii=False)}" for key, value in settings.items() if value
         ]
         written = "\n    ".join(lines)
-    return _WITH_COMPOSE.format(name=name[:24].rstrip("-"), file=written)
+    return _WITH_COMPOSE.format(file=written)
 
 
 def starter(name: str = "lab") -> str:

@@ -84,10 +84,10 @@ def schema(*, partial: bool = False) -> dict[str, Any]:
             part.pop("title", None)  # generated titles only repeat the key
     made = _with_reuse(made, partial=partial)
     made["properties"]["include"] = _INCLUDE
-    if not partial:  # a Compose file may supply all of spec
-        made["required"].remove("spec")
+    if not partial:  # a Compose file may supply the name, and all of spec
+        made["required"] = [key for key in made["required"] if key not in ("metadata", "spec")]
         made["if"] = {"not": {"required": ["include"]}}
-        made["then"] = {"required": ["spec"]}
+        made["then"] = {"required": ["metadata", "spec"]}
         service = made["$defs"]["Service"]
         service["required"].remove("image")
         service["if"] = {"not": {"required": ["command"]}}

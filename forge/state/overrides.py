@@ -24,6 +24,19 @@ It cannot clash with a secret, whose name cannot start with an underscore.
 BEFORE_TESTS_FILE = "secrets/_overrides.before-tests.json"
 
 
+class DerivedName(BaseModel, defer_build=True):
+    """The name that a lab got from its Compose project. It stays as long as the lab or its data does.
+
+    Attributes:
+        project, folder: The names of the project and the lab's folder then. The project's is empty if flags
+            had chosen it, or if the lab has several.
+    """
+
+    name: str
+    project: str
+    folder: str
+
+
 class Overrides(BaseModel, defer_build=True):
     """A lab's command-line flags and Compose names, saved so that later commands see the same lab.
 
@@ -36,6 +49,7 @@ class Overrides(BaseModel, defer_build=True):
         is_project_chosen: True if `project` came from a command with Compose flags. A command without them
             means the default project.
         volume_names: For each volume of the lab, the names under which Docker Compose would store its data.
+        derived: None unless forge.yaml leaves the lab's name to its Compose project.
     """
 
     name: str | None = None
@@ -45,6 +59,7 @@ class Overrides(BaseModel, defer_build=True):
     project: str = ""
     is_project_chosen: bool = False
     volume_names: dict[str, set[str]] = Field(default_factory=dict)
+    derived: DerivedName | None = None
 
 
 def read_overrides(state_dir: Path) -> Overrides:
@@ -74,26 +89,29 @@ def save_before_tests(state_dir: Path) -> None:
 
 
 def restore_after_tests(state_dir: Path) -> bool:
-    """Put back the `--set` values that `save_before_tests` has saved, and return True if there are any."""
+    """Put back the `--set` values that `save_before_tests` has saved.
+
+    Returns True if the tests had found values or a name, which must then stay for the kept data.
+    """
     copy = state_dir / BEFORE_TESTS_FILE
-    inputs = {}
+    before = Overrides()
     # `down` must work with a damaged file and on a full disk.
     with suppress(OperationFailed, OSError, ValidationError):
-        inputs = Overrides.model_validate_json(copy.read_bytes()).inputs
-        restored = read_overrides(state_dir).model_copy(update={"inputs": inputs})
+        before = Overrides.model_validate_json(copy.read_bytes())
+        restored = read_overrides(state_dir).model_copy(update={"inputs": before.inputs})
         atomic.write(state_dir / OVERRIDES_FILE, restored.model_dump_json(exclude_defaults=True).encode())
         copy.unlink()
-    return bool(inputs)
+    return bool(before.inputs or before.derived)
 
 
 def forget_compose_flags(state_dir: Path) -> bool:
-    """Remove everything but `--name` and the `--set` inputs from a lab's saved command-line overrides.
+    """Remove everything but the name and the `--set` inputs from a lab's saved command-line overrides.
 
     Returns False if nothing is left, so that the caller can delete the file.
     """
     try:
         saved = read_overrides(state_dir)
-        rest = Overrides(name=saved.name, inputs=saved.inputs)
+        rest = Overrides(name=saved.name, inputs=saved.inputs, derived=saved.derived)
         if rest == Overrides():
             return False
         if rest != saved:

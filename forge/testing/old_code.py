@@ -1,60 +1,168 @@
 """Stop pytest and `praxis-forge test` before they judge code or a schema from before an edit."""
 
-from collections.abc import Collection
+import os
+import time
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
+from forge.app import up
 from forge.app.lab import LocatedLab
 from forge.app.live_services import observe_services
-from forge.app.restarts.edited_code import find_edited_code
-from forge.app.restarts.migrations import edited_migrations
+from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.restarts.applied_scripts import AppliedScripts, init_scripts
+from forge.app.restarts.edited_code import EditedCode, find_edited_code
+from forge.app.restarts.jobs import Jobs
+from forge.app.restarts.service_code import built_images, code_folders, named_files
 from forge.errors import Unhealthy
-from forge.fault_run.stale_lab import edited_code_error, edited_migrations_error
+from forge.host.baselines import Baselines
 from forge.notes import WarningNote
-from forge.plan.values import Phase
-from forge.render.edited_code import edit_warning
+from forge.plan.data_safety.deletion_policy import TEST
+from forge.plan.restarts.command_files import FileRole
+from forge.plan.services.volumes import image_volume_key
+from forge.plan.values import Key, Observed, Verb
+from forge.render.edited_code import OldCode, edit_warning
+from forge.spec.services import Service
 from forge.threads import IMPORT_LOCK
 
 
-def require_current_code(
-    lab: LocatedLab,
-    tests_began: float,
-    *,
-    ignores_edits: bool,
-    scripts: Collection[Path] = (),
-    only: Collection[str] | None = None,
-) -> str:
-    """Raise Unhealthy FG0945 if a service or a pod runs old code, or a job ran before its migrations' edit.
-
-    Returns a warning for the run's summary about the edits that do not stop it, or "".
+class OldCodeGuard:
+    """Raises Unhealthy FG0945 if tests would meet a server, a job's result or a pod from before an edit.
 
     Args:
-        tests_began: The Unix time before the lab was brought up to date.
         scripts: The files of the test command.
         only: The services that the test uses, if not all of them.
     """
-    observed = observe_services(lab, is_quick=True).live
-    live = {name: one for name, one in observed.items() if only is None or name in only}
-    edited = find_edited_code(lab, live, tests_began, scripts)
-    if not ignores_edits:
-        if edited.files:
-            raise edited_code_error(edited.files, "test")
-        if only is None:
-            _require_current_builds(lab)
-        migrations = {}
-        for job in lab.load().environment.spec.services:
-            run = live.get(job.name)
-            is_due = job.auto_start or only is not None
-            if (
-                is_due
-                and run
-                and run.phase is Phase.COMPLETED
-                and (files := edited_migrations(lab, job, run))
-            ):
-                migrations[job.name] = files
-        if migrations:
-            raise edited_migrations_error(migrations)
-    doubts = edited.all_files()
-    return WarningNote(edit_warning(doubts)) if doubts else ""
+
+    def __init__(
+        self,
+        lab: LocatedLab,
+        *,
+        ignores_edits: bool,
+        scripts: Collection[Path] = (),
+        only: Collection[str] | None = None,
+    ) -> None:
+        self._lab = lab
+        self._ignores_edits = ignores_edits
+        self._scripts = scripts
+        self._only = only
+        self._began = time.time()
+        self._has_seen_a_plan = False
+
+    def check_plan(self, prepared: PreparedPlan, *, will_apply: bool = True) -> None:
+        """Check a lab before `up` changes it: a new server might crash on the old schema."""
+        self._has_seen_a_plan = True
+        if self._ignores_edits or prepared.state is None or not prepared.state.resources:
+            return
+        jobs = prepared.jobs
+        changes = [action.change for action in prepared.plan.actions]
+        acting = {change.key for change in changes if will_apply and change.verb is not Verb.WAIT}
+        used = [key for key in jobs.desired if key.kind == "service" and self._uses(key.name)]
+        staying = {key.name: jobs.observed[key] for key in used if key in jobs.observed and key not in acting}
+        old = OldCode(self._edited(staying).files)
+        applied = AppliedScripts(self._lab, prepared.state.test_suffix)
+        applied.confirm([key.name for key in jobs.finished])
+        for key in used:
+            service = jobs.services[key.name]
+            if acting.isdisjoint(need.key for need in jobs.desired[key].needs if need.key.kind == "image"):
+                old.volumes |= self._old_volumes(prepared, key)
+            if service.restart_on_change == () or not (service.auto_start or self._only is not None):
+                continue
+            self._add_scripts(old, jobs, applied, key)
+            if key in jobs.finished and key not in acting and (edits := self._job_edits(jobs, key)):
+                old.jobs[key.name] = edits
+        self._refuse(old)
+
+    def _uses(self, service: str) -> bool:
+        return self._only is None or service in self._only
+
+    def _edited(self, live: Mapping[str, Observed]) -> EditedCode:
+        is_own = not self._lab.is_attached
+        return find_edited_code(self._lab, live, self._began, self._scripts, with_mounts=is_own)
+
+    def _job_edits(self, jobs: Jobs, key: Key) -> list[str]:
+        edits = [os.path.relpath(path, self._lab.root) for path in jobs.edits(key)]
+        if jobs.has_new_settings(key):
+            edits.append(f"the settings of {key.name}")
+        elif jobs.may_repeat(key):  # but the lab has a fault
+            edits.append(f"the sources of {key.name}")
+        return edits
+
+    def _add_scripts(self, old: OldCode, jobs: Jobs, applied: AppliedScripts, key: Key) -> None:
+        """Note the migrations and init scripts that only a reset of a service's database can apply."""
+        image = next(built_images(jobs.desired[key], jobs.desired), None)
+        scripts = init_scripts(self._lab, jobs.services[key.name], image)
+        files = applied.differing(key.name, scripts)
+        if not files:
+            return
+        stores = jobs.services.keys() & applied.by_service[key.name].stores
+        mounted = {
+            name: {mount.name for mount in one.volumes} - {None} for name, one in jobs.services.items()
+        }
+        volumes = set[str | None]().union(*(mounted[store] for store in stores))
+        # An anonymous volume's key begins with its service's name.
+        existing = {volume.name.partition("/")[0] for volume in jobs.volumes}
+        has_old_data = existing & (volumes | stores) if stores else key in jobs.finished
+        if has_old_data:
+            old.scripts[key.name] = files
+            old.stores |= stores | {name for name in mounted if mounted[name] & volumes} or {""}
+            old.has_init_scripts |= bool(scripts)
+
+    def check_start(self, prepared: PreparedPlan, key: Key) -> None:
+        """Check a service just before `up` replaces it, now that its image is built."""
+        if not self._ignores_edits:
+            self._refuse(OldCode(volumes=self._old_volumes(prepared, key)))
+
+    def _old_volumes(self, prepared: PreparedPlan, key: Key) -> dict[str, list[str]]:
+        """Return a service's anonymous volumes below which its image now has other files than at first."""
+        baselines = Baselines(self._lab.state_dir)
+        baseline = baselines.read(key.name)
+        image = next(built_images(prepared.jobs.desired[key], prepared.jobs.desired), None)
+        record = baseline.volumes and image and self._lab.state().resources.get(Key("image", image.reference))
+        if not record:
+            return {}
+        images = prepared.factories.adapters(prepared.plan.runtime).images
+        changed = []
+        for target, (image_id, digest) in baseline.volumes.items():
+            if image_id == record.id or image_volume_key(key.name, target) not in prepared.jobs.volumes:
+                continue
+            if images.digest_below(record.id, target, self._lab.state().owner) == digest:
+                baseline.volumes[target] = record.id, digest
+                baselines.update(key.name, baseline)
+            else:
+                changed.append(target)
+        return {key.name: changed} if changed else {}
+
+    def check_lab(self) -> str:
+        """Check the lab once it is up. Returns a warning about the edits that do not stop tests, or ""."""
+        lab = self._lab
+        # A lab with a fault is not brought up to date.
+        if not self._has_seen_a_plan and not self._ignores_edits and not lab.is_attached:
+            self.check_plan(up.plan(lab, lambda _: None, command=TEST), will_apply=False)
+        observed = observe_services(lab, is_quick=True).live
+        edited = self._edited({name: one for name, one in observed.items() if self._uses(name)})
+        if not self._ignores_edits:
+            self._refuse(OldCode(edited.files))
+            if self._only is None:
+                _require_current_builds(lab)
+        doubts = edited.all_files()
+        return WarningNote(edit_warning(doubts)) if doubts else ""
+
+    def _refuse(self, old: OldCode) -> None:
+        if old.servers or old.jobs or old.scripts or old.volumes:
+            services = {one.name: one for one in self._lab.load().environment.spec.services}
+            sources = {name: self._sources(services[name], files) for name, files in old.servers.items()}
+            raise old.error({name: sorted(set(paths)) for name, paths in sources.items()})
+
+    def _sources(self, service: Service, edited: Collection[str]) -> Iterator[str]:
+        """Yield paths for a service's `restartOnChange` that cover all of its code."""
+        root = self._lab.root
+        tops = [folder.top if folder.mount else root for folder in code_folders(service, root)]
+        files = [(root / name).resolve() for name in edited]
+        for path, role in named_files(service, root).items():
+            if role not in (FileRole.OUTPUT, FileRole.UNKNOWN) and os.path.isfile(path):  # noqa: PTH113
+                files.append(path)
+        for path in (*tops, *(file for file in files if not any(map(file.is_relative_to, tops)))):
+            yield os.path.relpath(path, root) if path.is_relative_to(root) else str(path)
 
 
 def _require_current_builds(lab: LocatedLab) -> None:

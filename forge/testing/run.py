@@ -6,7 +6,6 @@ import re
 import shlex
 import shutil
 import sys
-import time
 import zlib
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
@@ -22,7 +21,7 @@ from forge.app.services import service_runs
 from forge.app.systems import system_of
 from forge.errors import ForgeError, Unhealthy
 from forge.render.problems import error_text
-from forge.testing.old_code import require_current_code
+from forge.testing.old_code import OldCodeGuard
 from forge.testing.sharing import SharedLab
 from forge.testing.summary import WarningSummary
 from forge.testing.variables import is_under_test
@@ -48,7 +47,6 @@ class Run:
         self._shared: dict[Path, SharedLab] = {}
         self._broken: dict[Path, str] = {}
         self._warnings = WarningSummary()
-        self._began = time.time()
         self._checked_for_edits: set[Path] = set()
 
     def reserve(self, test_file: Path) -> None:
@@ -84,16 +82,17 @@ class Run:
             stack.enter_context(shared.turn())
         except ForgeError as error:
             return error_text(error)
+        guard = self._guard_of(lab)
         try:
-            shared.start(keep=self._config.option.forge_keep)
+            shared.start(keep=self._config.option.forge_keep, guard=guard)
         except ForgeError as error:
-            self._broken[lab.state_dir] = error_text(error)
+            self._broken[lab.state_dir] = self._with_lab_flags(error_text(error), lab)
         node.stash[_LAB] = stack.enter_context(self._open(node.path))
         if lab.state_dir in self._broken:
             return self._broken[lab.state_dir]
         try:
             self._revive(lab)
-            if stale := self._check_for_old_code(lab):
+            if guard and (stale := self._check_for_old_code(guard, lab)):
                 self._broken[lab.state_dir] = stale
                 return stale
             # The first call records the state of the services. The call after the test compares against it.
@@ -109,28 +108,29 @@ class Run:
             self._say(f"starting {', '.join(dead)} again after a crash")
             lab.start(*dead)
 
-    def _check_for_old_code(self, lab: Lab) -> str:
-        """Return the error's text if a lab runs code from before an edit, or else "". Each is checked once.
-
-        Under `praxis-forge test -- pytest`, that command has checked it.
-        """
+    def _guard_of(self, lab: Lab) -> OldCodeGuard | None:
+        """Return the check for old code once for each lab, unless `praxis-forge test` has made it."""
         if lab.state_dir in self._checked_for_edits or is_under_test(lab.state_dir):
-            return ""
+            return None
         self._checked_for_edits.add(lab.state_dir)
-        located = _located(lab)
-        # The user may paste the printed command. It needs flags to reach this lab if the lab has a name or
-        # lies in another folder.
-        command = "`praxis-forge "
-        if lab.name or located.root != self._config.invocation_params.dir:
-            command += f"{shlex.join(located.selecting_flags)} "
+        return OldCodeGuard(_located(lab), ignores_edits=self._config.option.forge_ignore_edits)
+
+    def _check_for_old_code(self, guard: OldCodeGuard, lab: Lab) -> str:
+        """Return the error's text if a lab runs code from before an edit, or else ""."""
         try:
-            ignores_edits = self._config.option.forge_ignore_edits
-            warning = require_current_code(located, self._began, ignores_edits=ignores_edits)
+            warning = guard.check_lab()
         except Unhealthy as error:
-            return error_text(error).replace("`praxis-forge ", command)
+            return self._with_lab_flags(error_text(error), lab)
         if warning:
-            logging.getLogger("forge").warning("%s", warning.replace("`praxis-forge ", command))
+            logging.getLogger("forge").warning("%s", self._with_lab_flags(warning, lab))
         return ""
+
+    def _with_lab_flags(self, text: str, lab: Lab) -> str:
+        """Add flags to the commands in a message, if the lab has a name or lies in another folder."""
+        located = _located(lab)
+        if not lab.name and located.root == self._config.invocation_params.dir:
+            return text
+        return text.replace("`praxis-forge ", f"`praxis-forge {shlex.join(located.selecting_flags)} ")
 
     def reword_hint(self, failure: BaseException) -> None:
         if isinstance(failure, ForgeError):

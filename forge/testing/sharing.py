@@ -19,6 +19,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Protocol, Self
 
@@ -29,6 +30,7 @@ from forge.app import lab as labs
 from forge.app.attach.checks import require_working
 from forge.app.compose_volumes import require_recorded_names
 from forge.app.retention import Retention
+from forge.app.run_options import RunGuard
 from forge.app.systems import system_of
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.data_safety.deletion_policy import TEST, UP
@@ -115,7 +117,9 @@ class SharedLab:
                 self._has_turn = False
                 self._end_last_turn()
 
-    def start(self, *, keep: bool, up: Up | None = None, with_volumes: bool = False) -> None:
+    def start(
+        self, *, keep: bool, up: Up | None = None, with_volumes: bool = False, guard: RunGuard | None = None
+    ) -> None:
         """Start the lab if it is down. If it is already up, update it, but only on the first call.
 
         Call it inside `turn`. An attachment is only checked, and a lab with active faults is used as it is.
@@ -125,9 +129,10 @@ class SharedLab:
             up: The function to call instead of `Lab.up`.
             with_volumes: If True and this call starts the lab, the lab's later removal deletes all new
                 volumes, even those with `keep: true`.
+            guard: The checks for `Lab.up`.
         """
         lab = self._lab
-        up = up or self._up
+        up = up or partial(self._up, guard)
         if not system_of(self._located).traits.is_declared:
             # Forge does not restart the crashed containers of an attached project, so they are checked before
             # each test.
@@ -149,8 +154,10 @@ class SharedLab:
             up(keep_data=True)
         self._is_ready = True
 
-    def _up(self, *, keep_data: bool = False) -> None:
-        self._lab._bring_up(TEST if keep_data else UP, repeats_one_offs=not keep_data, is_test=True)
+    def _up(self, guard: RunGuard | None, *, keep_data: bool = False) -> None:
+        self._lab._bring_up(
+            TEST if keep_data else UP, repeats_one_offs=not keep_data, is_test=True, guard=guard
+        )
 
     def begin_command(self) -> None:
         """Record the active faults before a test command, so that `leave` restores any new ones.

@@ -13,6 +13,7 @@ from forge.app.compose_volumes import meant_names, record_names
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab, now
 from forge.app.live_services import with_replicas
+from forge.app.observed import ObservedState
 from forge.app.readiness.waits import Waits
 from forge.app.reconcile.awaiting import RunWaits
 from forge.app.reconcile.desired import (
@@ -70,6 +71,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     require_all: bool,
     stay_up_s: float,
     on_applied: Callable[[Mapping[str, str]], None],
+    before_start: Callable[[Key], None],
 ) -> tuple[Plan, RunOutcome]:
     """Carry out a plan's actions and readiness waits, and record them in the lab's state.
 
@@ -87,7 +89,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     lab.save_overrides(
         with_compose=deletions.is_up or deletions.command == SAVE,
         on_demand=_started_on_demand(prepared),
-        project=desired_state.loaded.compose_name,
+        loaded=desired_state.loaded,
         volume_names=record_names(
             lab, meant_names(desired_state.loaded, plan.desired, journal.state), prepared.observed
         ),
@@ -136,10 +138,11 @@ def apply_plan(  # noqa: PLR0913 - independent options
     prepared.restarts.begin(plan.actions, cancel)
     awaiting.note_ready_operands()
 
-    code = CodeRecorder(lab, journal, prepared.host, desired_state.spec.spec, prepared.observed)
-    run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, code, on_applied)
+    live = ObservedState(prepared.host, adapters, journal.state.owner, now(), journal.state.resources)
+    code = CodeRecorder(lab, journal, live, prepared.jobs, prepared.named)
+    run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, code, on_applied, before_start)
     work = masking.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
-    with closing(awaiting.jobs):
+    with closing(awaiting.jobs), closing(code):
         outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
     outcome = awaiting.services.conclude(events.without_tasks(outcome), note)
     kept_volumes.advise_on_failed_jobs(prepared, outcome, journal.state.owner)

@@ -22,6 +22,7 @@ class Dispatcher:
     Attributes:
         on_applied: Called once the updated services and workloads have started, with a mapping from each
             one's name to `reloaded` or `restarted`.
+        before_start: Called before a service is started or replaced. It may raise ForgeError.
     """
 
     journal: Journal
@@ -31,6 +32,7 @@ class Dispatcher:
     awaiting: RunWaits
     code: CodeRecorder
     on_applied: Callable[[Mapping[str, str]], None]
+    before_start: Callable[[Key], None]
 
     def act(self, action: Action, progress: Progress) -> None:
         key = action.change.key
@@ -38,6 +40,8 @@ class Dispatcher:
             case None:
                 desired = self.executor.desired.get(key)
                 self._follow_jobs(key)
+                if key.kind == "service" and desired is not None:
+                    self.before_start(key)
                 is_command = desired is not None and runs_a_command(desired)
                 with (
                     self.awaiting.waits.acting(key, runs_command=is_command),

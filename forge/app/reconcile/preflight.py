@@ -13,6 +13,7 @@ from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import ClusterResource, Driver, ServiceResource, StepResource
 from forge.plan.runtimes import traits_of
+from forge.plan.services.first_start import first_start_warnings
 from forge.plan.values import Key, Observed, Owner, Phase, Plan, Verb
 from forge.spec.container_settings import ContainerSettings
 from forge.spec.model import Environment
@@ -41,6 +42,7 @@ def preflight(
     yield from _ignored_settings(spec, plan.runtime)
     if not verbs:
         return
+    yield from first_start_warnings(plan, observed)
     if traits_of(plan.runtime).runs_images:
         yield from _changed_users(plan)
     yield from lint_steps(spec, adapters.files, verbs)

@@ -16,6 +16,7 @@ from forge.app.reconcile.dropped_addresses import reject_dropped_addresses
 from forge.app.reconcile.field_recorder import FieldRecorder, with_edits
 from forge.app.reconcile.recalled import state_without_refresh
 from forge.app.reconcile.resume import with_left_alone, with_resumed, without_reruns
+from forge.app.restarts.jobs import Jobs
 from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
 from forge.app.restarts.tracker import RestartTracker
 from forge.errors import UsageError
@@ -41,6 +42,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.network.flat_network import with_routes
 from forge.plan.order import order
 from forge.plan.readiness.lifetimes import is_repeat, with_due_services
+from forge.plan.restarts.planning import JobRepeats
 from forge.plan.schedule import schedule
 from forge.plan.selection import WHOLE_REACH, Reach, select
 from forge.plan.shutdown import with_images_first
@@ -56,6 +58,7 @@ class PreparedPlan(Frozen):
 
     Attributes:
         state: The lab's recorded state, or None for a new lab.
+        jobs: What the finished jobs ran with, beside what forge.yaml now asks for.
         partial: True if the plan covers only selected resources.
         forced: The steps that run even if their fingerprint is unchanged.
         named: The resources that the user has named in the command.
@@ -73,6 +76,7 @@ class PreparedPlan(Frozen):
     observed: Mapping[Key, Observed]
     plan: Plan
     restarts: RestartTracker
+    jobs: Jobs
     partial: bool = False
     forced: frozenset[Key] = frozenset()
     named: frozenset[Key] = frozenset()
@@ -107,6 +111,7 @@ def prepare(  # noqa: PLR0913 - independent options
     left_alone: Collection[Key] = (),
     reach: Reach = WHOLE_REACH,
     builds: bool = True,
+    job_repeats: JobRepeats = JobRepeats.FOR_ANY_CHANGE,
 ) -> PreparedPlan:
     """Load forge.yaml, observe the lab, and plan the changes to the resources in *only*, or to all.
 
@@ -153,7 +158,10 @@ def prepare(  # noqa: PLR0913 - independent options
     if not builds:
         left_alone = {*left_alone, *builds_to_skip(desired_state.resources, observed)}
     is_whole_up = repeats_one_offs and not only
-    wanted = with_left_alone(desired_state.resources, observed, left_alone)
+    jobs = Jobs(lab, desired_state.spec.spec, desired_state.resources, found, known)
+    if job_repeats is JobRepeats.NEVER:
+        left_alone = {*left_alone, *(jobs.finished.keys() - found.keys() - set(only))}  # they were pruned
+    wanted = with_left_alone(jobs.spared(job_repeats, only), observed, left_alone)
     observed = with_due_services(observed, wanted, recorded, named, is_whole_up=is_whole_up)
 
     desired = without_reruns(known.owner, wanted, observed, recorded)
@@ -183,6 +191,7 @@ def prepare(  # noqa: PLR0913 - independent options
         observed,
         plan,
         restarts,
+        jobs,
         partial=bool(only),
         forced=forced,
         named=frozenset(named),

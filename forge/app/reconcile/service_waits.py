@@ -4,7 +4,6 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from forge.app.job_inputs import changed_job_files
 from forge.app.journal import Journal
 from forge.app.readiness.builds import build_ids
 from forge.app.readiness.ports import PortsTarget
@@ -172,7 +171,9 @@ class ServiceWaits:
                 self._desired[key],
                 () if prepared.partial else started,
                 is_whole_up=prepared.is_whole_up,
-                changed_files=changed_job_files(prepared.lab.root, prepared.desired_state.spec, live),
+                changed_files=[path.name for path in prepared.jobs.edits(key)]
+                if key in prepared.jobs.finished
+                else (),
             )
             if text:
                 note(text)

@@ -48,6 +48,15 @@ def marked(
     return replace(state, test_suffix=None, older_than_tests=())
 
 
+def made_by_tests(state: State) -> list[str]:
+    """Return the named volumes that started empty because tests have started the lab."""
+    if state.test_suffix is None:
+        return []
+    return sorted(
+        key.name for key in state.resources if is_named_volume(key) and key not in state.older_than_tests
+    )
+
+
 def volumes_of_tests(state: State) -> list[str]:
     """Return the named volumes that stand in for kept data, and that any `down` deletes."""
     named = [record for key, record in state.resources.items() if is_named_volume(key)]

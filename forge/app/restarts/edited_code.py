@@ -1,32 +1,36 @@
-"""Find the running processes whose code has been edited since they started.
+"""Find the running servers whose code has been edited since they started.
 
-A service without an image reads its code from the user's folder when it starts, and `up` does not know which
-files those are. Restarting it on a guess could reset its data. So Forge only finds the edits. Tests stop on
-them, and so does a sweep or a drill that would not restart the process anyway. A service that lists its
-sources under `restartOnChange` needs no guess, and `up` restarts it.
+A server reads its code from the user's folder when it starts, and `up` does not know which files those are.
+Restarting it on a guess could reset its data. So Forge only finds the edits. Tests stop on them, and so does
+a sweep or a drill that would not restart the server anyway. A service that lists its sources under
+`restartOnChange` needs no guess, and `up` restarts it.
 """
 
 import mimetypes
 import os
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cache
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from forge.app.lab import LocatedLab
 from forge.app.restarts.service_code import (
+    CodeFolder,
+    build_context,
+    code_folders,
     folder_of,
     is_known_server,
     named_files,
-    named_inputs,
     needs_a_guess,
 )
 from forge.host import git_files
-from forge.host.code_snapshots import CodeEdits, CodeFolders, Edit, edited_among
-from forge.host.source_folders import SourceFolders, changed_at, is_in_a_database
-from forge.plan.restarts.command_files import FileRole, is_named_like_an_output
+from forge.host.baselines import Baselines, Edit, Run
+from forge.host.data_folders import holds_data
+from forge.host.file_lists import Scope, changed_at, is_in_a_database
+from forge.plan.restarts.command_files import FileRole, is_named_like_an_output, mounted_role
 from forge.plan.restarts.source_files import (
     is_config_file,
+    is_migration,
+    is_numbered,
     is_source_file,
     is_written_by_programs,
     may_be_code,
@@ -64,7 +68,12 @@ class EditedCode:
 
 
 def find_edited_code(
-    lab: LocatedLab, live: Mapping[str, Observed], started_before: float, scripts: Collection[Path] = ()
+    lab: LocatedLab,
+    live: Mapping[str, Observed],
+    started_before: float,
+    scripts: Collection[Path] = (),
+    *,
+    with_mounts: bool = False,
 ) -> EditedCode:
     """Return the code files that were edited since each running service started, except for jobs.
 
@@ -73,53 +82,153 @@ def find_edited_code(
         started_before: The Unix time at which the current command began. A service that started later is
             never in `files`, because the command has just started it from the code on disk.
         scripts: The files of the user's test, which are code only for a service that names them.
+        with_mounts: If False, the mounts of containers are left out. A sweep has its own rule for those.
     """
-    lab_files = {lab.config, *scripts, *(lab.root / name for name in PROCFILES)}
-    environment = replace(lab, on_read=lab_files.add).load().environment
-    spec = environment.spec
-    for _, step in all_leaf_steps(environment):
-        lab_files.update(lab.root / one.name for one in step.inputs() if one.IS_PATH)
-    for service in spec.services:
-        lab_files.update(lab.root / name for name in service.env_file)
-    guess = _GuessedCode(lab, spec.services, {path.resolve() for path in lab_files} - {lab.root.resolve()})
-    past_jobs = past_runs.recall(lab.root)
+    spec = lab.load().environment.spec
+    baselines = Baselines(lab.state_dir, lab.state().key)
+    jobs = {name for name, lifetime in spec.lifetimes.items() if lifetime is Lifetime.JOB}
+    jobs |= {name for name in past_runs.recall(lab.root) if spec.lifetimes.get(name) is not Lifetime.SERVER}
+    guess = _Guess(lab, baselines, lab_files(lab, scripts), jobs)
     found = EditedCode()
     for service in spec.services:
         running = live.get(service.name)
-        if running is None or running.phase is not Phase.RUNNING or running.started_at is None:
+        if (
+            running is None
+            or running.phase is not Phase.RUNNING
+            or running.started_at is None
+            or service.name in jobs
+        ):
             continue
-        lifetime = spec.lifetimes[service.name]
-        is_job = lifetime is Lifetime.JOB or (lifetime is not Lifetime.SERVER and service.name in past_jobs)
-        if is_job:
-            continue
-        is_older = running.started_at < started_before
-        edits = set(_edited_sources(lab, service, running.started_at)) if is_older else set()
+        run = Run(service.name, running.started_at)
+        is_older = run.started_at < started_before
+        edits: set[Path] = set()
         doubtful: set[Path] = set()
-        if needs_a_guess(service, lab.root):
-            roles = named_files(service, lab.root)
-            for path, is_tracked in guess.edits(service, running.started_at).items():
-                role = roles.get(path)
-                is_own = _may_write(role, path, running.started_at, started_before, is_tracked=is_tracked)
-                (edits if is_older and not is_own else doubtful).add(path)
-        for by_service, paths in ((found.files, edits), (found.doubtful, doubtful)):
+        # `up` restarts a service for its listed sources, unless it was skipped, as for a lab with a fault.
+        if is_older:
+            for source in service.restart_on_change or ():
+                listed = baselines.below(run, Path(os.path.normpath(lab.root / source)), Scope.SOURCES)
+                edits.update(edit.path.parent.resolve() / edit.path.name for edit in listed)
+        if needs_a_guess(service, lab.root) and (with_mounts or not service.image):
+            for edit, role in guess.edits(service, run):
+                is_own = _may_write(role, edit, run.started_at, started_before)
+                (edits if is_older and not is_own else doubtful).add(edit.path)
+        for by_service, paths in ((found.files, edits), (found.doubtful, doubtful - edits)):
             if paths:
                 by_service[service.name] = sorted(os.path.relpath(path, lab.root.resolve()) for path in paths)
     return found
 
 
-def _may_write(
-    role: FileRole | None, path: Path, started_at: float, command_began: float, *, is_tracked: bool
-) -> bool:
-    """Return True if a program itself may have changed a file. *role* is None unless its command names it."""
-    if is_source_file(path.name):
+def lab_files(lab: LocatedLab, scripts: Collection[Path] = ()) -> set[Path]:
+    """Return the files and folders that define the lab, such as a Helm chart. `up` applies their edits."""
+    files = {lab.config, *scripts, *(lab.root / name for name in PROCFILES)}
+    environment = replace(lab, on_read=files.add).load().environment
+    for _, step in all_leaf_steps(environment):
+        files.update(lab.root / one.name for one in step.inputs() if one.IS_PATH)
+    for service in environment.spec.services:
+        files.update(lab.root / name for name in service.env_file)
+    return {path.resolve() for path in files} - {lab.root.resolve()}
+
+
+def named_edits(
+    lab: LocatedLab, baselines: Baselines, run: Run, service: Service
+) -> Iterator[tuple[Edit, FileRole]]:
+    """Yield the edits among the files that a service names. An ignored file counts only if it is a mount."""
+    mounted = {(lab.root / mount.source).resolve() for mount in service.volumes if mount.source}
+    roles = named_files(service, lab.root)
+    for edit in baselines.among(run, (path for path, role in roles.items() if role is not FileRole.OUTPUT)):
+        path = edit.path
+        if is_written_by_programs(path.name) or path.suffix == ".md" or not _is_text(path):
+            continue
+        # A repository that ignores the whole lab, as one of dotfiles may, says nothing about its files.
+        if path in mounted or not git_files.is_ignored(path) or git_files.is_ignored(lab.config):
+            role = FileRole.CODE if os.access(path, os.X_OK) else roles[path]
+            yield replace(edit, is_tracked=git_files.is_tracked(path)), role
+
+
+class _Guess:
+    """Finds the edits to a server's code, which is the files that it names and most of those around them."""
+
+    def __init__(
+        self, lab: LocatedLab, baselines: Baselines, not_code: set[Path], jobs: Collection[str]
+    ) -> None:
+        self._lab = lab
+        self._baselines = baselines
+        self._not_code = not_code
+        """Grows by the settings of known servers, and the outputs of all commands."""
+        self._named: set[Path] = set()
+        self._seen_by_jobs: list[Path] = []
+        spec = lab.load().environment.spec
+        for service in spec.services:
+            if service.name in jobs:
+                self._seen_by_jobs += [folder.top for folder in code_folders(service, lab.root)]
+                self._seen_by_jobs += filter(None, [build_context(service, spec, lab.root)])
+            for path, role in named_files(service, lab.root).items():
+                self._named.add(path)
+                if not os.path.isdir(path) and (is_known_server(service) or role is FileRole.OUTPUT):  # noqa: PTH112
+                    not_code.add(path)
+
+    def edits(self, service: Service, run: Run) -> Iterator[tuple[Edit, FileRole | None]]:
+        """Yield the changed files that a server may have read. The role is None for an unnamed one."""
+        roles = named_files(service, self._lab.root)
+        found: list[tuple[Edit, FileRole | None]] = []
+        # A file that the command names is code wherever it is, as in `python tests/fake_api.py`.
+        for edit, role in named_edits(self._lab, self._baselines, run, service):
+            if edit.is_tracked or role is not FileRole.UNKNOWN:
+                found.append((edit, role))
+        for folder in code_folders(service, self._lab.root):
+            for edit in self._baselines.below(run, folder.top, Scope.PROJECT):
+                if edit.path not in roles and self._is_code(edit, service, folder):
+                    found.append((edit, _role_in(folder, edit.path)))
+        for edit, known_role in found:
+            # Sentinel rewrites its settings as it starts, and nobody has touched them since.
+            is_early = changed_at(edit.path) < run.started_at + _START_UP_S
+            if not (is_early and _is_rewritten_by_redis(edit.path)) and _is_text(edit.path):
+                yield edit, known_role
+
+    def _is_code(self, edit: Edit, service: Service, folder: CodeFolder) -> bool:
+        """Whether a server may have read a file that its command does not name."""
+        path, mount = edit.path, folder.mount
+        name = folder.name_of(path, folder_of(service, self._lab.root))
+        if not may_be_code(name) or not self._not_code.isdisjoint((path, *path.parents)):
+            return False
+        if is_in_a_database(path, folder.top):
+            return False
+        # A line such as `db: ./start-postgres.sh` does not run the application's code.
+        is_store = is_known_server(service) or is_named_like_a_server(service.name)
+        if is_store and not (mount and is_config_file(path.name)):
+            return False
+        if is_migration(name) and not is_source_file(path.name):
+            # Without a job, the server's own start must run it. A file such as queries.sql may be its code.
+            is_for_a_job = any(map(path.is_relative_to, self._seen_by_jobs))
+            return not is_for_a_job or (edit.is_tracked and not is_numbered(path))
+        if edit.is_tracked or is_source_file(path.name):
+            return True
+        if not is_config_file(path.name) or is_named_like_an_output(path.name):
+            return False
+        if mount is not None and not mount.read_only and holds_data(path, mount.target):
+            return False
+        if _role_in(folder, path) is FileRole.CODE:
+            return True
+        return not (edit.is_new or path in self._named or _is_rewritten_by_redis(path))
+
+
+def _role_in(folder: CodeFolder, path: Path) -> FileRole | None:
+    if folder.mount is None or not is_config_file(path.name):
+        return None
+    return mounted_role(Path(folder.mount.target, path.relative_to(folder.top)), is_read_only=False)
+
+
+def _may_write(role: FileRole | None, edit: Edit, started_at: float, command_began: float) -> bool:
+    """Return True if a program itself may have changed a file."""
+    if is_source_file(edit.path.name):
         return False
     if role is None:
-        return not is_tracked
-    if _is_rewritten_by_redis(path):
+        return not edit.is_tracked and is_config_file(edit.path.name)
+    if _is_rewritten_by_redis(edit.path):
         return True
-    if is_tracked:
+    if edit.is_tracked or role is FileRole.READ_ONLY:
         return False
-    return role is not FileRole.CODE or not started_at + _START_UP_S < changed_at(path) < command_began
+    return role is not FileRole.CODE or not started_at + _START_UP_S < changed_at(edit.path) < command_began
 
 
 def _is_rewritten_by_redis(path: Path) -> bool:
@@ -127,86 +236,6 @@ def _is_rewritten_by_redis(path: Path) -> bool:
         return path.suffix == ".conf" and _REWRITTEN_BY_REDIS in path.read_bytes()
     except OSError:
         return False
-
-
-def _edited_sources(lab: LocatedLab, service: Service, started_at: float) -> Iterator[Path]:
-    """Yield the files under a service's `restartOnChange` paths that were edited since it started.
-
-    An `up` restarts such a service, so there are edits only if `up` was skipped, as it is for a lab with an
-    active fault.
-    """
-    folders = SourceFolders(lab.state_dir)
-    for source in service.restart_on_change or ():
-        for path in folders.edits(service.name, Path(os.path.normpath(lab.root / source)), started_at):
-            yield path.parent.resolve() / path.name
-
-
-class _GuessedCode:
-    """Finds the edits to a service's code, which is the files that it names and most of its project.
-
-    Args:
-        services: All services of the lab.
-        lab_files: The files and folders that define the lab, such as a Helm chart. They do not count as code,
-            because `up` applies their edits.
-    """
-
-    def __init__(self, lab: LocatedLab, services: Sequence[Service], lab_files: Collection[Path]) -> None:
-        self._lab = lab
-        self._lab_files = lab_files
-        self._not_shared: set[Path] = set()
-        """The settings of known servers, and the outputs of all commands."""
-        self._named: set[Path] = set()
-        for service in services:
-            for path, role in named_files(service, lab.root).items():
-                self._named.add(path)
-                if is_known_server(service) or (role is FileRole.OUTPUT and not service.image):
-                    self._not_shared.add(path)
-        self._code_around = cache(CodeFolders.around)
-        self._edits_in = cache(lambda code: CodeEdits(lab.state_dir, code, lab.state().key))
-
-    def edits(self, service: Service, started_at: float) -> dict[Path, bool]:
-        """Return the changed files that a service may have read, each with whether git tracks it."""
-        lab = self._lab
-        code = self._code_around(folder_of(service, lab.root), lab.root)
-        top = code.top
-        changed = {}
-        inputs = named_inputs(service, lab.root)
-        for path in edited_among(inputs, lab.state_dir, service.name, started_at, lab.state().key):
-            # A repository that ignores the whole lab, as one of dotfiles may, says nothing about its files.
-            if not git_files.is_ignored(path) or git_files.is_ignored(lab.root.resolve() / lab.config.name):
-                changed[path] = False
-        for edit in self._edits_in(code).edits(service.name, started_at):
-            if edit.is_tracked or is_source_file(edit.path.name) or self._may_be_settings(edit):
-                changed[edit.path] = edit.is_tracked
-        roles = named_files(service, lab.root)
-        edits = {}
-        for path, is_tracked in changed.items():
-            is_code = self._is_code(path, service, roles.get(path), top)
-            # Sentinel rewrites its settings as it starts, and nobody has touched them since.
-            is_as_started = changed_at(path) < started_at + _START_UP_S and _is_rewritten_by_redis(path)
-            if is_code and not is_as_started and not is_in_a_database(path, top) and _is_text(path):
-                edits[path] = is_tracked
-        return edits
-
-    def _may_be_settings(self, edit: Edit) -> bool:
-        """Whether an untracked file may be settings that a program finds without an argument."""
-        path = edit.path
-        is_output = edit.is_new or is_named_like_an_output(path.name) or _is_rewritten_by_redis(path)
-        return is_config_file(path.name) and not is_output and path not in self._named
-
-    def _is_code(self, path: Path, service: Service, role: FileRole | None, top: Path) -> bool:
-        """Whether a service may have read a file. *role* is None unless its command names the file."""
-        # A file that the command names is code wherever it is, as in `python tests/fake_api.py`.
-        if role is not None:
-            return not (role is FileRole.OUTPUT or is_written_by_programs(path.name) or path.suffix == ".md")
-        # A line such as `db: ./start-postgres.sh` does not run the application's code.
-        if is_known_server(service) or is_named_like_a_server(service.name):
-            return False
-        if path in self._not_shared or any(one in self._lab_files for one in (path, *path.parents)):
-            return False
-        folder = folder_of(service, self._lab.root)
-        project = folder if path.is_relative_to(folder) else top
-        return may_be_code(PurePosixPath(path.relative_to(project)))
 
 
 def _is_text(path: Path) -> bool:

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from forge.app.restarts.live_updates import LiveUpdates
 from forge.app.restarts.reloads import ReloadTarget
+from forge.host.baselines import Baselines, Run
 from forge.host.copied_files import CopiedFiles
-from forge.host.file_times import MountedFiles
-from forge.host.source_folders import SourceFolders
+from forge.host.file_lists import Scope
 from forge.plan.interfaces.containers import Container
 from forge.plan.resources import ServiceResource
 from forge.plan.restarts.planning import RestartTrigger
@@ -34,8 +34,7 @@ class ServiceInputs:
         desired: Mapping[Key, Desired],
         observed: Mapping[Key, Observed],
     ) -> None:
-        self._mounts = MountedFiles(state_dir)
-        self._sources = SourceFolders(state_dir)
+        self._state_dir = state_dir
         self._copies = CopiedFiles(state_dir)
         self._live_updates = live_updates
         self._desired = desired
@@ -53,26 +52,19 @@ class ServiceInputs:
             producers = (image,) if self._live_updates.may_restart(user, image.name) else ()
             yield RestartTrigger(desired.key, f"image {image.name}", running != needed, producers)
         writers = tuple(need.key for need in desired.needs if need.key.kind in _FILE_WRITERS)
-        started = found.started_at
         for path in desired.watched:
-            changed = started is not None and self._mounts.changed_since(
-                desired.key.name, Path(path), started
-            )
+            # A mount that is missing now would not be mounted again either.
+            changed = Path(path).exists() and self._has_changed(found, path, Scope.MOUNT)
             yield RestartTrigger(desired.key, f"volume {path}", changed, writers)
         for path in desired.sources:
-            changed = started is not None and bool(self._sources.edits(desired.key.name, Path(path), started))
-            yield RestartTrigger(desired.key, f"source {path}", changed)
+            yield RestartTrigger(desired.key, f"source {path}", self._has_changed(found, path, Scope.SOURCES))
 
-    def record_mounts(self, service: Observed | None) -> None:
-        """Record the list of files in a service's watched mounts and `restartOnChange` paths.
-
-        A later check can then notice that one of these files was deleted.
-        """
-        if service is not None and service.started_at is not None and service.key in self._desired:
-            for path in self._desired[service.key].watched:
-                self._mounts.record(service.key.name, Path(path), service.started_at)
-            for path in self._desired[service.key].sources:
-                self._sources.record(service.key.name, Path(path), service.started_at)
+    def _has_changed(self, service: Observed, path: str, scope: Scope) -> bool:
+        if service.started_at is None:
+            return False
+        return any(
+            Baselines(self._state_dir).below(Run(service.key.name, service.started_at), Path(path), scope)
+        )
 
     def reload_targets(self, image: Key) -> Iterator[ReloadTarget]:
         for key, desired in self._desired.items():

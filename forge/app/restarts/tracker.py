@@ -124,8 +124,6 @@ class RestartTracker:
             cluster.pod_updates.on_terminating = self._cut_grace_period
         for key in self._built.keys() & self._observed.keys():
             self._live_state.lab.images.note_parents(self._built[key])
-        for found in self._observed.values():
-            self.services.record_mounts(found)
 
     def _cut_grace_period(self, containers: list[Container]) -> None:
         if containers:
@@ -163,8 +161,7 @@ class RestartTracker:
     def note_applied(self, key: Key, record: Recorded | None) -> None:
         """Note the result of a finished action, so that later decisions on restarts take it into account.
 
-        For an image that was built or loaded, that is its new ID. For a service, it is the files in its
-        watched mounts.
+        For an image that was built or loaded, that is its new ID.
         """
         self._pending.discard(key)
         if record is None:
@@ -175,8 +172,6 @@ class RestartTracker:
             self.services.set_image(key, record.id, self._copied.get(key, ()))
         if key.kind == "load":
             self.cluster_of(key).set_image(record.name, record.id)
-        if key in self._desired and (self._desired[key].watched or self._desired[key].sources):
-            self.services.record_mounts(self._live_state.host.inspect_service(key, record.name))
 
     def repair(self, step: Key, progress: Progress) -> None:
         """Before a step runs, restart those of its workloads that are not ready and whose inputs changed."""

@@ -93,7 +93,6 @@ def init(
         find_compose_file,
         is_compose,
         is_other_input,
-        name_that_fits,
         template_files,
         with_schema,
         write_new_files,
@@ -133,11 +132,10 @@ def init(
             files = {lab.config: lab_from_procfile(lab, name, procfile, console.note).encode()}
             summary += f", which includes {procfile}"
         elif compose_file is not None:
-            name = name_that_fits(name, lab.root / compose_file)
             choice = NO_FLAGS if lab.options.compose == NO_FLAGS else lab.overrides().compose
             if choice.files[:1] != (compose_file,):  # --config has named another Compose file
                 choice = replace(choice, files=())
-            files = {lab.config: compose_starter(name, compose_file, choice).encode()}
+            files = {lab.config: compose_starter(compose_file, choice).encode()}
             summary += f", which includes {', '.join(choice.files) or compose_file}"
         else:
             files = {lab.config: starter(name).encode()}

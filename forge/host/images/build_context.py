@@ -100,8 +100,9 @@ def _context(
     given = next((_read(path) for path in candidates if path.exists()), "")
     root = Path(folder).resolve()
     own = []
-    if recipe.state_dir is not None and root in (state_dir := Path(recipe.state_dir).resolve()).parents:
-        own.append(str(state_dir.relative_to(root)))
+    for place in filter(None, (recipe.state_dir, recipe.logs_dir if folder == recipe.context else None)):
+        if root in (path := Path(place).resolve()).parents:
+            own.append(str(path.relative_to(root)))
     others = _state_folders(root, without_state(given, (), own))
     return _Context(root, given, without_state(given, copied, [*own, *others]))
 

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 
 from forge.host import command
-from forge.host.engine import Engine, EngineError, containers, labels
+from forge.host.engine import Engine, EngineError, containers, errors, labels
 from forge.plan.restarts.patch_layer import ImageFile, parents
 from forge.plan.values import Key, Owner
 
@@ -36,6 +36,17 @@ def read(engine: Engine, image_id: str, trees: Collection[str], owner: Owner) ->
     finally:
         containers.force_remove(engine, container)
     return found
+
+
+def digest_below(engine: Engine, image_id: str, path: str, owner: Owner) -> str:
+    """Return a digest of the names and contents of an image's files below a path. Raises OperationFailed."""
+    try:
+        files = read(engine, image_id, [path], owner)
+    except EngineError as error:
+        raise errors.operation_failed(f"cannot read {path} in the image {image_id}", error) from None
+    # Bytecode holds the time of its source, and so differs after each install.
+    rows = [(name, file.digest) for name, file in files.items() if file.digest and not name.endswith(".pyc")]
+    return hashlib.sha256(ascii(sorted(rows)).encode()).hexdigest()
 
 
 def _copy(engine: Engine, container: str, path: str, *, whole: bool) -> dict[str, ImageFile]:

@@ -26,7 +26,7 @@ from forge.host import command
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.nodes import Node
 from forge.host.engine import Engine, EngineError
-from forge.host.images import image_list, kind_nodes, mirrors, node_image
+from forge.host.images import image_files, image_list, kind_nodes, mirrors, node_image
 from forge.host.images.append import AppendedImage
 from forge.host.images.archive import SavedImage
 from forge.host.images.builder import ImageBuilder
@@ -68,6 +68,9 @@ class EmbeddedImages:
 
     def changed_inputs(self, wanted: ImageResource) -> Sequence[str]:  # noqa: ARG002
         return ()
+
+    def digest_below(self, image_id: str, path: str, owner: Owner) -> str:  # noqa: ARG002
+        return ""
 
     def has_new_parent(self, wanted: ImageResource) -> bool:  # noqa: ARG002
         return False
@@ -128,6 +131,9 @@ class EngineImages:
 
     def changed_inputs(self, wanted: ImageResource) -> Sequence[str]:
         return self._records.changed_inputs(wanted.reference, wanted.build.inputs) if wanted.build else ()
+
+    def digest_below(self, image_id: str, path: str, owner: Owner) -> str:
+        return image_files.digest_below(self._engine, image_id, path, owner)
 
     def next_layer(self, wanted: ImageResource, owner: Owner) -> Sequence[LayerEntry]:
         return self._builder.next_layer(wanted, owner)

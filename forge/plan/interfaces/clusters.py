@@ -230,6 +230,10 @@ class Images(Protocol):
         """Return the image's build files that have changed since its last build, if they are known."""
         ...
 
+    def digest_below(self, image_id: str, path: str, owner: Owner) -> str:
+        """Return a digest of the files that an image has below a path. Raises OperationFailed."""
+        ...
+
     def has_new_parent(self, wanted: ImageResource) -> bool:
         """Whether a parent (FROM) image of *wanted* has changed since the last full build of *wanted*."""
         ...

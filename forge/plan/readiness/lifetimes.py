@@ -148,7 +148,7 @@ def left_out(
 
     Args:
         started: The services that the run has started.
-        changed_files: The job's mounted files that have changed since it ran.
+        changed_files: The job's own files, such as its migrations, that have changed since it ran.
     """
     if not desired.start:
         return ""
@@ -156,7 +156,7 @@ def left_out(
     if changed_files:
         return WarningNote(
             f"the job {desired.key.name} has completed before, and is not repeated, although its "
-            f"mounted files have changed: {list_files(changed_files)}; {how}"
+            f"files have changed: {list_files(changed_files)}; {how}"
         )
     for dependency in desired.depends_on or ():
         if dependency in started:

@@ -84,6 +84,7 @@ class BuildRecipe(Frozen):
         secrets, ssh: The secrets and SSH keys that the build may mount. As with the builder's cache, changing
         them causes no rebuild.
         state_dir: The lab's state directory, which the build must not copy.
+        logs_dir: Likewise, the folder in which a failed `test` saves the lab's logs.
     """
 
     context: str
@@ -99,6 +100,7 @@ class BuildRecipe(Frozen):
     secrets: tuple[BuildCredential, ...] = field(default=(), metadata=NOT_HASHED)
     ssh: tuple[BuildCredential, ...] = field(default=(), metadata=NOT_HASHED)
     state_dir: str | None = field(default=None, repr=False, metadata=NOT_HASHED)
+    logs_dir: str | None = field(default=None, repr=False, metadata=NOT_HASHED)
 
 
 class ImageResource(Frozen):

@@ -1,12 +1,13 @@
 """Tell from a shell line which files it names, and whether its program reads or writes them. No I/O."""
 
 import re
+from collections.abc import Iterable
 from enum import Enum, auto
 from itertools import pairwise
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from posixpath import normpath
 
-from forge.plan.restarts.source_files import is_config_file, is_source_file
+from forge.plan.restarts.source_files import is_config_file, is_source_file, may_be_code
 
 _WORD = re.compile(r""">|[^\s;&|()<>='"]+""")
 _OWN_FOLDER = re.compile(r"""(?:\$PWD|\$\{PWD\}|\$\(pwd\))"?/""")
@@ -26,6 +27,7 @@ class FileRole(Enum):
 
     CODE = auto()  # source code or settings
     SETTINGS_OR_DATA = auto()  # such as `items.json`, which the user or the program may write
+    READ_ONLY = auto()  # a mount that only the user can change
     OUTPUT = auto()
     UNKNOWN = auto()
 
@@ -52,6 +54,23 @@ def scripts_of(line: str, folder: Path) -> set[Path]:
     """Return the program with which a shell line begins, and the source files that it names."""
     paths = list(command_files(line, folder))
     return {*paths[:1], *(path for path in paths if is_source_file(path.name))}
+
+
+def mounted_role(target: Path, *, is_read_only: bool) -> FileRole:
+    """Return the role of a mounted file, from its path in the container."""
+    if is_read_only:
+        return FileRole.READ_ONLY
+    is_settings = target.is_relative_to("/etc") or "conf" in str(target) or target.name.startswith(".env")
+    role = _role("", target.name)
+    return FileRole.CODE if is_settings and role is not FileRole.OUTPUT else role
+
+
+def is_named_in(words: Iterable[Path], name: PurePosixPath) -> bool:
+    """Whether a path in a container's command may be a copy of the file *name* of its build context."""
+    for word in words:
+        if word.name == name.name and (may_be_code(name) or word.parts[-len(name.parts) :] == name.parts):
+            return True
+    return False
 
 
 def is_named_like_an_output(name: str) -> bool:

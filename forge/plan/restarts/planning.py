@@ -41,6 +41,14 @@ class RestartTrigger(Frozen):
         return f"{self.source} changed after {self.workload or 'it'} started"
 
 
+class JobRepeats(Enum):
+    """For which changes a run repeats a finished job that its command does not name."""
+
+    FOR_ANY_CHANGE = auto()  # of its settings or its image
+    FOR_ITS_OWN_FILES = auto()  # not for an image that was rebuilt for other files
+    NEVER = auto()
+
+
 class RestartKind(Enum):
     """The ways to get changed files into a workload: a reload, a restart of its containers, or a rollout.
 

@@ -2,7 +2,7 @@
 
 import fnmatch
 import re
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 
 from forge.plan.restarts.editor_files import is_editor_file
 
@@ -11,11 +11,12 @@ def _any_of(*patterns: str) -> re.Pattern[str]:
     return re.compile("|".join(map(fnmatch.translate, patterns)))
 
 
-_BY_PRODUCT = _any_of(
+BY_PRODUCTS = (
     *(".git", ".forge", "forge-report", "lab-logs", ".venv", "venv", "node_modules", ".DS_Store"),
     *("__pycache__", "*.pyc", ".cache", ".*_cache", ".hypothesis", ".coverage"),
     *("*.log", "*.pid", "*.sock", "nohup.out"),
 )
+_BY_PRODUCT = _any_of(*BY_PRODUCTS)
 _DATABASE_FILE = _any_of(
     *("*.rdb", "*.aof", "*.aof.manifest", "appendonlydir"),
     *("*.db", "*.db-*", "*.sqlite", "*.sqlite-*", "*.sqlite3", "*.sqlite3-*", "*.duckdb", "*.duckdb.wal"),
@@ -42,6 +43,8 @@ _SOURCE_SUFFIXES = frozenset(
 )
 """The file suffixes of programming languages. SQL is missing, because such a file is often a dump."""
 _CONFIG_SUFFIXES = frozenset({"conf", "cnf", "cfg", "config", "ini", "toml", "yaml", "yml", "acl"})
+_NUMBERED = re.compile(r"[vV]?\d")
+_DUMP = re.compile("dump|backup", re.IGNORECASE)
 _GIT_SETTING = _any_of(".gitignore", ".gitattributes", ".gitkeep", ".gitmodules", ".gitlab-ci.yml")
 _TEST_FOLDERS = frozenset({"test", "tests", "__tests__", "testdata", "e2e", "cypress"})
 _TOP_FOLDERS = frozenset({"doc", "docs", "spec", ".github"})
@@ -70,6 +73,12 @@ def is_config_file(name: str) -> bool:
     return _suffix(name) in _CONFIG_SUFFIXES
 
 
+def is_worth_reading(path: str) -> bool:
+    """Return True if a file that git does not track may be code, settings or a migration."""
+    suffix = _suffix(path)
+    return suffix in _SOURCE_SUFFIXES or suffix in _CONFIG_SUFFIXES or suffix == "sql" or "/migrat" in path
+
+
 def _suffix(name: str) -> str:
     _, dot, suffix = name.rpartition(".")
     return suffix.lower() if dot else ""
@@ -92,11 +101,16 @@ def may_be_code(path: PurePosixPath) -> bool:
 
 
 def is_migration(path: PurePosixPath) -> bool:
-    """Return True for a `*.sql` file, and for any file but a document below `migrat*` or `alembic`."""
-    if _suffix(path.name) == "sql":
-        return True
+    """Return True for code below `migrat*` or `alembic`, and for a `*.sql` file that is no dump."""
     is_below = any(name.lower().startswith("migrat") or name == "alembic" for name in path.parts[:-1])
-    is_note = (
-        _PROJECT_NOTE.fullmatch(path.name) or _DOCUMENT.match(path.name) or _GIT_SETTING.match(path.name)
-    )
-    return is_below and not is_note
+    if not is_below and (_suffix(path.name) != "sql" or _DUMP.search(str(path))):
+        return False
+    # `0007_add_lab_test.sql` is not a test.
+    return may_be_code(path.with_name(f"numbered{path.suffix}") if is_numbered(path) else path)
+
+
+def is_numbered(migration: PurePosixPath | Path) -> bool:
+    """Whether a migration is one of a series, which runs only once, unlike `schema.sql` or `env.py`."""
+    names = migration.parts[-2:]
+    is_test = migration.name.startswith("test_") or migration.name == "__init__.py"
+    return not is_test and (any(map(_NUMBERED.match, names)) or names[0] == "versions")

@@ -11,7 +11,7 @@ from forge.spec.compose.images import images, root_of_builds
 from forge.spec.compose.keys import RENAMED, reject_unknown_keys
 from forge.spec.compose.mounts import named_volume, volume_name
 from forge.spec.compose.networks import lab_subnet
-from forge.spec.compose.project import Fields, Project, ProjectIdentity, lab_name
+from forge.spec.compose.project import Fields, Project, ProjectIdentity, derived_name, lab_name
 from forge.spec.compose.services import replica_names, service_entries
 from forge.spec.compose.sources import outline
 from forge.spec.files import Files
@@ -38,10 +38,13 @@ A shorter value would match unrelated text, so it is masked only if its name sug
 """
 
 
-def compose_document(project: Project, texts: Mapping[str, str], main: str, files: Files) -> Document:
+def compose_document(
+    project: Project, texts: Mapping[str, str], main: str, files: Files, *, is_first: bool
+) -> Document:
     """Translate a Compose project into a document to include. Raises ConfigErrors.
 
-    *texts* holds the project's files by name, and *main* is the name of forge.yaml.
+    *texts* holds the project's files by name, and *main* is the name of forge.yaml. The first project gives
+    the lab its name, unless forge.yaml states one.
     """
     variables = {name: value for name, value in project.variables.items() if name not in _PUBLIC_VARIABLES}
     builder = NodeBuilder(texts, variables)
@@ -80,6 +83,9 @@ def compose_document(project: Project, texts: Mapping[str, str], main: str, file
     if any(problem.is_error for problem in problems):
         raise ConfigErrors(main, problems)
     root = MapNode(top, {"spec": spec}, {"spec": top})
+    if is_first:
+        root.entries["metadata"] = builder.entry({"name": derived_name(project)}, ("name",))
+        root.keys["metadata"] = top
     return Document("".join(texts.values()), root, tuple(problems), variables, _identity(project))
 
 

@@ -1,5 +1,6 @@
 """Types for the arguments of `docker compose config`, the project that it prints, and its problems."""
 
+import hashlib
 import posixpath
 import re
 from collections.abc import Callable, Mapping
@@ -12,6 +13,9 @@ from forge.spec.problems import Severity
 
 type Fields = dict[str, Any]
 """A JSON-like dict: part of the output of `docker compose config`, or forge.yaml fields made from it."""
+_MAX_NAME = 24
+_MAX_LABEL = 63
+_HASH_DIGITS = 6
 USE_ATTACH = "to test the project as it is, start it with Compose and run `praxis-forge attach`"
 
 
@@ -90,6 +94,7 @@ class Project:
         separate_volumes: If command-line flags chose these Compose files, the keys of the volumes that must
             not share data with the project that forge.yaml includes.
         file_variable: The value of COMPOSE_FILE, from the shell or from .env.
+        recorded_name: The name that an earlier run derived for the lab, if that lab or its data still exists.
     """
 
     model: Fields
@@ -100,6 +105,7 @@ class Project:
     on_demand: list[str] = field(default_factory=list)
     separate_volumes: set[str] = field(default_factory=set)
     file_variable: str = ""
+    recorded_name: str = ""
 
     def section(self, name: str) -> dict[str, Fields]:
         """Return a top-level section of the Compose project, such as `services`, or {} if it has none."""
@@ -131,6 +137,24 @@ type ComposeReader = Callable[[ComposeRequest], Project]
 def lab_name(name: str) -> str:
     """Return the lab's name for a service or volume, which is a DNS label: `My_DB` becomes `my-db`."""
     return re.sub(r"[^a-z0-9-]", "-", name.lower()).strip("-")
+
+
+def derived_name(project: Project) -> str:
+    """Return the name of a lab whose forge.yaml states none, such as `shop-lab` for the project `shop`.
+
+    Containers are named after it, so it must differ from the project's name, and leave room for a service's.
+    A shortened name ends in a hash, because the folders of two worktrees often differ only at the end.
+    """
+    if project.recorded_name:
+        return project.recorded_name
+    whole = str(project.model.get("name", ""))
+    name = lab_name(whole) or "compose"
+    longest = max(map(len, project.section("services")), default=0)
+    room = min(_MAX_NAME, _MAX_LABEL - len("-lab--99") - longest)
+    if len(name) <= room:
+        return f"{name}-lab"
+    digest = hashlib.sha256(whole.encode()).hexdigest()[:_HASH_DIGITS]
+    return f"{name[: max(room - _HASH_DIGITS - 1, 1)].rstrip('-')}-lab-{digest}"
 
 
 def nested(fields: Fields, path: str) -> Any:

@@ -230,7 +230,7 @@ class IncludeReader:
             raise ReuseError("FG0156", error.message, span, help_) from None
         if is_first and not self.choice.flags.files:  # as with Compose, a flag wins over the variable
             warn_about_file_variable(project, request)
-        document = compose_document(project, texts, self.file, self.files)
+        document = compose_document(project, texts, self.file, self.files, is_first=is_first)
         for name, earlier in self.found.items():
             shared = _entry_names(earlier) & _entry_names(document)
             if shared and earlier.project:

@@ -46,7 +46,7 @@ def test_a_state_directory_with_only_forge_files_is_removed(
     fake = FakeLab(tmp_path / "lab")
     fake.write(file("name: web, args: [serve]"))
     fake.up()
-    write_files(fake.folder / ".forge/cache", {"code-of-web.json": "{}", "source-listings.json": "{}"})
+    write_files(fake.folder / ".forge/cache", {"start-of-web.json": "{}", "files-1.json": "{}"})
     fake.down()
     assert [p.name for p in fake.folder.iterdir()] == ["forge.yaml"]
 

@@ -283,7 +283,7 @@ ON_EMBEDDED = {
         *IS_UNCHANGED, run("down -v"), NO_STATE,
     ),
     "so does a sweep": (
-        db(), UP, PUT_ROW, DOWN, stops("fault sweep --command=false --recovery=100ms", "FG0940", code=6), IS_EMPTY, DOWN,
+        db(), UP, PUT_ROW, DOWN, stops("fault sweep --command=false --recovery=100ms", "FG0940", "started empty: data", code=6), IS_EMPTY, DOWN,
         *IS_UNCHANGED,
     ),
     "test uses a volume with keep: true": (db(keep=True), UP, PUT_ROW, DOWN, run(f"test -- {IN_DB} 'cat $DATA/row'")),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from forge.app.templates import name_that_fits
+from forge.spec.compose.project import Project, derived_name
 from forge.spec.init import name_from, starter
 from tests.forge.spec.reading import load_text
 
@@ -45,9 +45,9 @@ def test_the_lab_name_derives_from_the_directory(folder: str, name: str) -> None
     assert load_text(starter(name_from(folder))).environment.metadata.name == name
 
 
-@pytest.mark.parametrize(
-    ("services", "length"), [("{web: {}}", 40), (f"{{{'s' * 30}: {{}}}}", 29), ("[", 40)]
-)
-def test_the_name_leaves_room_for_the_services_of_compose(tmp_path, services, length):
-    (tmp_path / "compose.yaml").write_text(f"services: {services}")
-    assert name_that_fits("x" * 40, tmp_path / "compose.yaml") == "x" * length
+@pytest.mark.parametrize("service", ["web", "s" * 40])
+def test_a_name_from_compose_leaves_room_for_its_services_and_stays_distinct(service):
+    projects = ["My_Shop", *(f"{'shop-' * 8}{branch}" for branch in ("a", "b"))]
+    names = [derived_name(Project({"name": name, "services": {service: {}}}, "", "")) for name in projects]
+    assert (names[0], len(set(names))) == ("my-shop-lab", 3)
+    assert max(len(f"{name}-{service}-99") for name in names) <= 63

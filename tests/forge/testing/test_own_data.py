@@ -72,7 +72,7 @@ def test_tests_delete_only_the_secrets_that_they_created(lab):
 
 @pytest.mark.parametrize(
     ("keep", "way_on"),
-    [("", ("up", "--take-over")), (", keep: true", ("down", "-v"))],
+    [("", ("up", "--take-over")), pytest.param(", keep: true", ("down", "-v"), marks=pytest.mark.long)],
     ids=["default", "keep"],
 )
 def test_up_stops_if_a_kept_volume_is_gone(lab, keep, way_on):
@@ -102,6 +102,7 @@ def test_down_v_of_a_service_resets_only_its_volumes_and_the_jobs_that_need_it(l
     lab("up")
 
 
+@pytest.mark.long
 def test_down_v_of_a_service_spares_a_volume_on_which_another_runs(lab):
     write_files(lab.folder, {"forge.yaml": HEAD % "shop" + (LAB % "").replace("other:/data", "data:/data")})
     lab("up")
@@ -109,6 +110,7 @@ def test_down_v_of_a_service_spares_a_volume_on_which_another_runs(lab):
     assert "data" in volumes(lab)
 
 
+@pytest.mark.long
 def test_a_secret_is_deleted_after_the_volumes(lab):
     lab("up")
     changes = lab.data("down", "-v", "--dry-run")["plan"]["changes"]

@@ -1,0 +1,141 @@
+"""Remember the files with which each service started, and find those that have changed since.
+
+A file's time alone gives false alarms: `git stash` and `git stash pop` change it, and so does a start-up
+script that generates the same file again. So a file has changed only if it is newer than the start, and its
+digest differs from the baseline. Where a digest is unknown, as after a program has restarted by itself, the
+time alone decides. Digests are hashed with the lab's key, since a plain one could confirm a guessed secret.
+"""
+
+import hashlib
+import json
+import os
+from collections.abc import Iterable, Iterator
+from functools import cache
+from pathlib import Path
+
+from pydantic import BaseModel, ValidationError
+
+from forge import atomic
+from forge.frozen import Frozen
+from forge.host import cache_files, git_files
+from forge.host.file_lists import Listing, Scope, changed_at, list_files
+
+_MISSING = "missing"
+
+
+class Baseline(BaseModel, defer_build=True):
+    """What one service started with.
+
+    Attributes:
+        listings: By scope and path, the name of a stored `Listing`. The services of one `up` share those.
+        files: The digests of single files, such as those that its command names. They overrule the listings.
+        built_from: For a job, a hash of each input of its image.
+        volumes: By mount path, the image that filled an anonymous volume, and a digest of those files.
+    """
+
+    started_at: float = 0.0
+    listings: dict[str, str] = {}
+    files: dict[str, str] = {}
+    built_from: dict[str, str] = {}
+    volumes: dict[str, tuple[str, str]] = {}
+
+
+class Run(Frozen):
+    """One start of a service. A job may write files itself, so its changes count from *ended_at*."""
+
+    service: str
+    started_at: float
+    ended_at: float = 0.0
+
+
+class Edit(Frozen):
+    """A file that was changed, added or deleted. It counts as new unless a baseline had it."""
+
+    path: Path
+    is_tracked: bool
+    is_new: bool
+
+
+class Baselines:
+    """A lab's baselines, and a view of its present files. It lists each folder only once."""
+
+    def __init__(self, state_dir: Path, key: bytes = b"") -> None:
+        self._state_dir = state_dir
+        self._key = key[:64]
+        self.listing = cache(self._list)
+        self._stored = cache(lambda name: cache_files.read(state_dir / "cache" / name))
+
+    def _list(self, top: Path, scope: Scope) -> Listing:
+        listing = list_files(top, scope, self._state_dir)
+        return {path: (self._keyed(digest), is_tracked) for path, (digest, is_tracked) in listing.items()}
+
+    def digests(self, paths: Iterable[Path]) -> dict[str, str]:
+        return {
+            str(one): self._keyed(git_files.blob_id(one)) if os.path.lexists(one) else _MISSING
+            for one in paths
+        }
+
+    def _keyed(self, digest: str) -> str:
+        return digest and hashlib.blake2b(digest.encode(), key=self._key, digest_size=8).hexdigest()
+
+    def read(self, service: str) -> Baseline:
+        """Return a service's latest baseline, which may be that of an earlier start, or an empty one."""
+        try:
+            return Baseline.model_validate(cache_files.read(self._file(service)))
+        except ValidationError:
+            return Baseline()
+
+    def _file(self, service: str) -> Path:
+        return self._state_dir / f"cache/start-of-{service}.json"
+
+    def store(self, top: Path, scope: Scope) -> str:
+        """Store the listing of a folder, and return its name. Raises OperationFailed FG0756."""
+        listing = self.listing(top, scope)
+        name = f"files-{hashlib.sha256(json.dumps(listing).encode()).hexdigest()[:16]}.json"
+        cache_files.write(self._state_dir / "cache" / name, listing)
+        return name
+
+    def update(self, service: str, baseline: Baseline) -> None:
+        """Raises OperationFailed FG0756."""
+        cache_files.write(self._file(service), baseline.model_dump())
+
+    def prune(self) -> None:
+        """Delete the listings that no baseline needs."""
+        needed: set[str] = set()
+        for file in self._state_dir.glob("cache/start-of-*.json"):
+            needed.update(self.read(file.stem.removeprefix("start-of-")).listings.values())
+        for file in self._state_dir.glob("cache/files-*.json"):
+            if file.name not in needed:
+                atomic.remove(file)
+
+    def below(self, run: Run, top: Path, scope: Scope) -> Iterator[Edit]:
+        """Yield the files at or below a path that have changed since a start."""
+        baseline = self.read(run.service)
+        before: Listing = {}
+        # Any listing shows which files existed, so a path may be listed in forge.yaml after the start.
+        for _, name in sorted(baseline.listings.items(), key=lambda item: item[0].startswith("PROJECT")):
+            before |= self._stored(name)
+        is_current = baseline.started_at == run.started_at
+        now = self.listing(top, scope)
+        gone = [path for path in before.keys() - now.keys() if f"{path}/".startswith(f"{top}/")]
+        for path in (*now, *(path for path in gone if not os.path.lexists(path))):
+            old, was_tracked = before.get(path, ("", False))
+            new, is_tracked = now.get(path, ("", was_tracked))
+            is_same = is_current and new and new == baseline.files.get(path, old)
+            if not is_same and changed_at(path) > max(run.started_at, run.ended_at):
+                yield Edit(Path(path), is_tracked, is_new=path not in before)
+
+    def among(self, run: Run, paths: Iterable[Path]) -> Iterator[Edit]:
+        """Yield those of some single files that were changed or deleted since a start.
+
+        A file that did not exist then is left out, because the service has probably created it.
+        """
+        baseline = self.read(run.service)
+        before = baseline.files if baseline.started_at == run.started_at else {}
+        newer = [path for path in paths if changed_at(path) > max(run.started_at, run.ended_at)]
+        # A word of a command may also name a folder, a socket or a device.
+        files = [path for path in newer if os.path.isfile(path) or not os.path.lexists(path)]  # noqa: PTH113
+        for path, digest in self.digests(files).items():
+            existed = before.get(path, digest) != _MISSING
+            if existed and not (digest and digest == before.get(path)):
+                yield Edit(Path(path), is_tracked=False, is_new=False)
