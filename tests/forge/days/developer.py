@@ -1,0 +1,246 @@
+"""A developer's random days with one project: edits of all kinds, between `up`, `down` and tests.
+
+The right answers:
+
+- A test gives the verdict of a fresh lab, or stops. After the command that it prints, it gives that verdict.
+  The project's test compares the whole lab with the files on disk, so a fresh lab always passes.
+- Tests never change the developer's data, and a lab that they start never shows it to them.
+- An edit of a test or a document stops nothing.
+"""
+
+# ruff: noqa: T201 - pytest shows the printed history when a seed fails
+import json
+import random
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import time
+from dataclasses import replace
+from enum import Enum, auto
+
+import yaml
+
+from tests.forge.days import shop
+from tests.forge.kit import user_pytest
+from tests.forge.kit.compose import write_files
+from tests.kit.eventually import eventually
+
+_client = {}
+exec(shop.CLIENT, _client)
+_START_UP_S = 1.1
+"""Forge takes settings that change within a second of a start for the program's own work. People are slower."""
+
+
+class Lab(Enum):
+    DOWN = auto()
+    OWN = auto()
+    LEFT_BY_TESTS = auto()  # on their own volumes, beside the developer's
+
+
+class Developer:
+    def __init__(self, forge, form, seed):
+        self.forge, self.form, self.dice = forge, form, random.Random(f"{form} {seed}")
+        self.lab = Lab.DOWN
+        self.rows = None
+        """The developer's rows, or None while there is no volume."""
+        self.may_stop = self.has_edited = False
+        self.count = 0
+        self.settings = {"greeting": "0", "flavour": "0", "pasted": {}}
+        self.last_command_at = 0.0
+        self.write(shop.FIRST_FILES)
+        self.has_git = self.dice.random() < 0.6
+        if self.has_git:
+            self.git("init")
+            self.commit()
+
+    def play(self, rounds):
+        edits = [self.edit_code, self.edit_settings, self.edit_variable, self.edit_seed, self.add_migration]
+        edits += [self.edit_migration, self.drop_migration, self.edit_test, self.edit_document, self.commit]
+        commands = [self.test] * 5 + [self.pytest, self.test_and_keep, self.up, self.down]
+        commands += [self.rename_folder, self.test_in_worktree]
+        if self.dice.random() < 0.85:
+            self.up()
+        for _ in range(rounds):
+            for step in (*self.dice.sample(edits, self.dice.randint(1, 2)), self.dice.choice(commands)):
+                self.count += 1
+                print(f"--- {step.__name__}")
+                step()
+        self.test()
+        if self.lab is not Lab.OWN:
+            self.up()
+
+    def write(self, files):
+        definition = shop.definition(self.form, **self.settings)
+        changed = {name: text for name, text in definition.items() if self.read(name) != text}
+        write_files(self.forge.folder, files | changed)
+
+    def read(self, name):
+        file = self.forge.folder / name
+        return file.read_text() if file.exists() else None
+
+    def edit(self, files):
+        self.write(files)
+        self.may_stop = self.has_edited = True
+
+    def git(self, *arguments):
+        user = ("-c", "user.name=a", "-c", "user.email=a@example.test")
+        subprocess.run(["git", *user, *arguments], cwd=self.forge.folder, check=True, capture_output=True)
+
+    def commit(self):
+        if self.has_git:
+            self.git("add", "--all", "--", ":!junit.xml")
+            self.git("commit", "--allow-empty", "-m", "work")
+
+    def edit_code(self):
+        self.edit({"app/prices.py": f"PRICE = {self.count}"})
+
+    def edit_settings(self):
+        eventually(time.time, lambda now: now > self.last_command_at + _START_UP_S)
+        self.edit({"app/settings.ini": str(self.count)})
+
+    def edit_variable(self):
+        self.settings[self.dice.choice(("greeting", "flavour"))] = str(self.count)
+        self.edit({})
+
+    def edit_seed(self):
+        self.edit({"fixture.txt": str(self.count)})
+
+    def migrations(self):
+        return sorted(
+            str(path.relative_to(self.forge.folder)) for path in self.forge.folder.glob("migrations/*")
+        )
+
+    def add_migration(self):
+        self.edit({f"migrations/{self.count:04}_more.sql": "new"})
+
+    def edit_migration(self):
+        self.edit({self.migrations()[-1]: str(self.count)})
+
+    def drop_migration(self):
+        for name in self.migrations()[1:][-1:]:
+            (self.forge.folder / name).unlink()
+            self.edit({})
+
+    def edit_test(self):
+        self.write(
+            {
+                "tests/check.py": f"{shop.CHECK}# {self.count}",
+                f"tests/{self.count}.sql": "",
+                "tests/kit.py": str(self.count),
+            }
+        )
+
+    def edit_document(self):
+        self.write({"README.md": str(self.count), "doc/notes.txt": str(self.count)})
+
+    def run(self, *arguments, check=0):
+        done = self.forge(*arguments, check=check)
+        self.last_command_at = time.time()
+        print("$", *arguments[:5], "->", done.returncode, done.stderr[-1500:])
+        return done
+
+    def tables(self, **changes):
+        """Return what the store holds, through the server."""
+        (port,) = json.loads(self.read(".forge/state.json"))["network"]["ports"].values()
+        seen = _client["ask"](("127.0.0.1", port), **changes)
+        return {name: seen[name] for name in ("rows", "schema", "seeds", "fixture")}
+
+    def up(self):
+        self.run("up", "--wait")
+        assert self.tables()["rows"] == (self.rows or []), "the developer's rows have changed"
+        self.rows = self.tables(rows=[*(self.rows or []), self.count])["rows"]
+        if self.lab is not Lab.OWN:
+            self.may_stop = self.has_edited  # the kept data may have other migrations
+        self.lab = Lab.OWN
+
+    def down(self):
+        self.run("down", "--timeout=0")
+        self.lab = Lab.DOWN
+
+    def rename_folder(self):
+        self.down()
+        self.forge.folder = self.forge.folder.rename(
+            self.forge.folder.with_name(f"{self.forge.folder.name}x")
+        )
+
+    def test_in_worktree(self):
+        folder = self.forge.folder.with_name(f"{self.forge.folder.name}-{self.count}")
+        shutil.copytree(self.forge.folder, folder, ignore=shutil.ignore_patterns(".forge", ".git"))
+        before = self.lab is not Lab.DOWN and self.tables()
+        # Only a Compose project gives the lab a name for each folder.
+        flags = () if self.read("compose.yaml") else ("--name", "second")
+        code, output = self.run_test(replace(self.forge, folder=folder), *flags, is_new=True)
+        assert code == 0, output
+        assert not before or self.tables() == before, "a second worktree has changed the data"
+
+    def pytest(self):
+        self.test(with_pytest=True)
+
+    def test_and_keep(self):
+        was_down = self.lab is Lab.DOWN
+        self.test("--keep")
+        if was_down:
+            self.lab = Lab.OWN if self.rows is None else Lab.LEFT_BY_TESTS
+            if self.rows is None:
+                self.rows = self.tables()["rows"]
+            self.may_stop = False
+
+    def run_test(self, forge, *flags, is_new, with_pytest=False):
+        wanted = {
+            "price": int(self.read("app/prices.py").split()[-1]),
+            "settings": self.read("app/settings.ini"),
+            "fixture": self.read("fixture.txt"),
+            "schema": {name: self.read(name) for name in self.migrations()},
+            "greeting": self.settings["greeting"],
+            "flavour": self.settings["flavour"],
+        }
+        forge = replace(forge, env={**forge.env, "WANTED": json.dumps(wanted), "IS_NEW_LAB": "yes" * is_new})
+        if with_pytest:
+            done = subprocess.run(
+                [*user_pytest.COMMAND, "-Wignore", "tests/test_shop.py"],
+                cwd=forge.folder,
+                env=user_pytest.environ(forge),
+                capture_output=True,
+                text=True,
+                check=False,
+            )
+        else:
+            done = forge("test", *flags, "--", sys.executable, "-BS", "tests/check.py", check=None)
+        self.last_command_at = time.time()
+        print("$ test ->", done.returncode, done.stdout[-2500:], done.stderr[-2500:])
+        return done.returncode, done.stdout + done.stderr
+
+    def test(self, *flags, with_pytest=False):
+        is_new = self.lab is Lab.DOWN
+        before = None if is_new else self.tables()
+        code, output = self.run_test(self.forge, *flags, is_new=is_new, with_pytest=with_pytest)
+        assert is_new or self.tables() == before, "tests have changed the developer's data"
+        if "FG0945" in output:
+            assert not is_new, "a fresh lab is refused"
+            assert self.may_stop, "an edit of a test or a document stops tests"
+            self.follow(output)
+            code, output = self.run_test(
+                self.forge, *flags, is_new=self.lab is Lab.DOWN, with_pytest=with_pytest
+            )
+        assert code == 0, f"the verdict is not that of a fresh lab:\n{output}"
+        if not is_new:
+            self.may_stop = False
+            if self.lab is Lab.OWN:
+                assert self.tables()["rows"] == self.rows, "the printed command has changed the rows"
+
+    def follow(self, error):
+        """Do what an error says: run its commands, or now and then paste its settings in place of a restart."""
+        commands = re.findall(
+            r"`\S*praxis-forge ([^`]+)`", re.search(r"help: (.*?) and test again", error)[1]
+        )
+        lines = dict.fromkeys(re.findall(r'- (\{name: \w+, restartOnChange: \[".*\})', error))
+        if lines and self.dice.random() < 0.3:
+            self.settings["pasted"] |= {entry["name"]: entry for entry in map(yaml.safe_load, lines)}
+            self.write({})
+            commands = [command for command in commands if "service restart" not in command]
+        for command in commands:
+            self.run(*shlex.split(command))
+            if "down -v" in command and self.lab is Lab.OWN:
+                self.rows = []

@@ -1,0 +1,165 @@
+"""One small project in four forms. It has a server, a store, a migration and a seed, and a test of all four."""
+
+import json
+import sys
+from enum import StrEnum
+
+IMAGE = "praxis.test/python:days"
+HEAD = {"apiVersion": "forge.praxis.dev/v1alpha1", "kind": "Environment"}
+
+STORE = """
+import json, os, socket
+file = os.environ["DATA"] + "/tables.json"
+server = socket.create_server(("", 7000))
+while True:
+    with server.accept()[0] as client:
+        if request := client.makefile().readline():
+            tables = json.load(open(file)) if os.path.exists(file) else {"schema": {}, "rows": [], "seeds": 0}
+            tables |= json.loads(request)
+            with open(file, "w") as out:
+                json.dump(tables, out)
+            client.sendall(json.dumps(tables).encode())
+"""
+CLIENT = """
+import json, socket
+def ask(address, **changes):
+    with socket.create_connection(address, 30) as link:
+        link.sendall(json.dumps(changes).encode() + b"\\n")
+        return json.load(link.makefile())
+def db(**changes):
+    return ask(("db", 7000), **changes)
+"""
+WEB = """
+import json, os, socket, sys
+from client import db
+from prices import PRICE
+loaded = {"price": PRICE, "settings": open(sys.argv[2]).read(), "greeting": os.environ["GREETING"]}
+server = socket.create_server(("", 8000))
+while True:
+    with server.accept()[0] as client:
+        if request := client.makefile().readline():
+            client.sendall(json.dumps(loaded | db(**json.loads(request))).encode())
+"""
+MIGRATE = """
+import glob
+from client import db
+db(schema={name: open(name).read() for name in glob.glob("migrations/*.sql")} | db()["schema"])
+"""
+SEED = """
+import os, sys
+from client import db
+db(fixture=open(sys.argv[1]).read(), flavour=os.environ["FLAVOUR"], seeds=db()["seeds"] + 1)
+"""
+CHECK = """
+import json, os, runpy, sys
+def check(address):
+    ask = runpy.run_path("app/client.py")["ask"]
+    host, _, port = address.rpartition(":")
+    seen = ask((host, int(port)))
+    if os.environ["IS_NEW_LAB"]:
+        ask((host, int(port)), rows=["a test's"])
+        assert seen["rows"] == [], "the test sees the developer's rows"
+    wanted = json.loads(os.environ["WANTED"])
+    assert {name: seen[name] for name in wanted} == wanted, f"old files: {seen}"
+if __name__ == "__main__":
+    check(os.environ["FORGE_WEB_ADDRESS"])
+"""
+PYTEST = """
+import runpy
+def test_shop(lab):
+    runpy.run_path("tests/check.py")["check"](str(lab.address("web")))
+"""
+FIRST_FILES = {
+    "store/db.py": STORE,
+    "app/client.py": CLIENT,
+    "app/web.py": WEB,
+    "app/migrate.py": MIGRATE,
+    "app/seed.py": SEED,
+    "app/prices.py": "PRICE = 0",
+    "app/settings.ini": "0",
+    "fixture.txt": "0",
+    "migrations/0000_first.sql": "0",
+    "tests/check.py": CHECK,
+    "tests/test_shop.py": PYTEST,
+    "README.md": "# shop",
+}
+PROGRAMS = {
+    "db": "store/db.py",
+    "release": "app/migrate.py",
+    "seed": "app/seed.py fixture.txt",
+    "web": "app/web.py -c app/settings.ini",
+}
+
+
+class Form(StrEnum):
+    FORGE_YAML = "forge.yaml"
+    PROCFILE = "Procfile"
+    COMPOSE_MOUNT = "Compose with a mount"
+    COMPOSE_BUILD = "Compose with a build"
+
+
+def definition(form, greeting, flavour, pasted):
+    """Return the files that define the lab. *pasted* has the settings that an error has told the user to add."""
+    services = {
+        "db": {"healthCheck": _tcp(7000)},
+        "release": {},
+        "seed": {},
+        "web": {"healthCheck": _tcp(8000), "ports": ["127.0.0.1::8000"]},
+    }
+    env = {
+        "db": {"DATA": "/data"},
+        "release": {},
+        "seed": {"FLAVOUR": flavour},
+        "web": {"GREETING": greeting},
+    }
+    if form in (Form.COMPOSE_MOUNT, Form.COMPOSE_BUILD):
+        files = _compose(form, env)
+        document = HEAD | {"include": ["compose.yaml"], "spec": {}}
+    else:
+        lines = {name: f"exec {sys.executable} -BS {program}" for name, program in PROGRAMS.items()}
+        services["db"]["volumes"] = ["data:/data"]
+        for name, needed, condition in _ORDER:
+            services[name]["dependsOn"] = [{"name": needed, "condition": condition}]
+        for name, fields in services.items():
+            fields |= {"env": env[name], "job": name in ("release", "seed")}
+            if form is Form.FORGE_YAML:
+                fields["command"] = lines[name].removeprefix("exec ")
+        document = HEAD | {"metadata": {"name": "shop"}, "spec": {"volumes": [{"name": "data"}]}}
+        files = {}
+        if form is Form.PROCFILE:
+            files["Procfile"] = "".join(f"{name}: {line}\n" for name, line in lines.items())
+            document["include"] = ["Procfile"]
+    document["spec"]["services"] = [
+        {"name": name, **fields, **pasted.get(name, {})} for name, fields in services.items()
+    ]
+    return files | {"forge.yaml": json.dumps(document)}
+
+
+_ORDER = (("release", "db", "healthy"), ("seed", "release", "completed"), ("web", "seed", "completed"))
+
+
+def _compose(form, env):
+    code = (
+        {"build": "."}
+        if form is Form.COMPOSE_BUILD
+        else {"image": IMAGE, "volumes": [".:/srv"], "working_dir": "/srv"}
+    )
+    services = {}
+    for name, program in PROGRAMS.items():
+        services[name] = code | {
+            "command": f"python3 -BS {program}",
+            "environment": env[name],
+            "stop_signal": "SIGKILL",
+        }
+    services["db"] |= {"image": IMAGE, "volumes": ["./store:/store:ro", "data:/data"], "working_dir": "/"}
+    services["db"].pop("build", None)
+    conditions = {"healthy": "service_healthy", "completed": "service_completed_successfully"}
+    for name, needed, condition in _ORDER:
+        services[name]["depends_on"] = {needed: {"condition": conditions[condition]}}
+    services["db"]["healthcheck"] = {"test": ["CMD", "true"]}
+    files = {"compose.yaml": json.dumps({"services": services, "volumes": {"data": {}}})}
+    return files | {"Dockerfile": f"FROM {IMAGE}\nCOPY . /srv\nWORKDIR /srv\n"}
+
+
+def _tcp(port):
+    return {"type": "tcp", "port": port, "interval": "100ms", "retries": 300}
