@@ -123,6 +123,7 @@ spec:
           path: ../../grid/deploy/swim
         - type: template-manifest
           path: manifests/sites.yaml
+          awaitReady: false   # `front` is only a place: it has no certificate, and is never Ready
         - type: secret
           name: grid-swim-key
           namespace: grid-system

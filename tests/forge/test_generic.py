@@ -12,7 +12,6 @@ TEXTS = (".py", ".md", ".txt", ".json", ".yaml")
 
 def test_forge_contains_no_grid_terms() -> None:
     files = [path for path in FOLDER.rglob("*") if path.suffix in TEXTS]
-    files.remove(FOLDER / "stack/readiness/exempt_kinds.py")  # it says why it must name one
     found = [
         f"{path.relative_to(FOLDER)}:{number}: {line.strip()}"
         for path in files

@@ -26,7 +26,6 @@ from forge.frozen import Frozen
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness.states import Cause, Verdict, not_judged
 from forge.stack.readiness.conditions import WaitCondition, WaitState, evaluate_condition
-from forge.stack.readiness.exempt_kinds import READY_DOES_NOT_COUNT
 from forge.stack.readiness.status_conditions import (
     NOT_OBSERVED,
     all_conditions,
@@ -113,8 +112,6 @@ def _by_conventions(resource: Object) -> Verdict:
             return Verdict(Cause.STARTING, str(condition))
     if is_ready:
         return _unless_contradicted(resource)
-    if (resource.get("apiVersion"), resource.get("kind")) == READY_DOES_NOT_COUNT:
-        return not_judged()
     ready = find_condition(resource, "ready")
     if ready is not None and (ready.is_stale or ready.says("false") or ready.says("unknown")):
         return Verdict(Cause.STARTING, str(ready))

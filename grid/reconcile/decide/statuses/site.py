@@ -149,6 +149,9 @@ def site_status(
     before = site.status or SiteStatus()
     pem = gossip.certificate.decode("ascii", "replace") or before.public_cert_pem
     ready = site_state.verified and not site_state.message
+    # An edge site with nothing to probe is never verified, and needs no verification to work.
+    if site_state.reason == "AwaitingAddress":
+        ready = gossip.member is None or gossip.member.state is not Membership.DEAD
     updates = [ConditionUpdate("Ready", ready, site_state.reason, site_state.message)]
     updates += _membership(site_state, gossip, before)
     if site.spec.trust is not None or gossip.by_ca:

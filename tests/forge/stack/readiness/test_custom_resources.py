@@ -55,12 +55,6 @@ def test_a_group_below_k8s_io_may_be_a_custom_one():
     assert list(map(is_custom, versions)) == [False, False, False, True, True]
 
 
-@pytest.mark.parametrize(("kind", "state"), [("GridSite", "not judged"), ("GridNetwork", "not ready")])
-def test_a_site_that_is_not_probed_does_not_hold_up_a_grid_lab(kind, state):
-    head = {"apiVersion": "grid.praxis-proxy.io/v1alpha1", "kind": kind, "metadata": {}}
-    assert judge_resource(head | {"status": having(Ready="False")}).state == state
-
-
 @pytest.mark.parametrize(
     ("now", "decision"), [(13, Decision.WAIT), (15, Decision.FAIL_UNLESS_OTHERS_START), (600, Decision.FAIL)]
 )

@@ -383,6 +383,18 @@ def test_an_edge_that_cannot_be_probed_is_not_reported_as_awaiting_a_probe() -> 
         status = next(each.status for each in world.sites if each.metadata.name == "edge-far")
         assert status is not None
         assert (status.phase, status.reason) == ("Connecting", reason)
+        assert (status.conditions[0].type, status.conditions[0].status) == (
+            "Ready",
+            str(reason == "AwaitingAddress"),
+        )
+
+
+def test_an_edge_that_cannot_be_probed_is_not_ready_once_gossip_finds_it_dead() -> None:
+    lonely = read_site(site("edge-far", role="edge", trust=TRUST))
+    members = {("production", "edge-far"): SiteMember(Membership.DEAD, NOW - 60)}
+    world, _ = settle(lab(sites=(*lab().sites, lonely), members=members))
+    (ready,) = (each for each in world.sites[-1].status.conditions if each.type == "Ready")
+    assert (ready.status, ready.reason) == ("False", "AwaitingAddress")
 
 
 @pytest.mark.parametrize(
