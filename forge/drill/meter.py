@@ -27,7 +27,8 @@ class Meter:
         with self._lock:
             began = time.time()
             snapshot = self._watch.read()
-            self._samples.append(Sample(began, snapshot, is_scheduled, time.time() - began))
+            took_s = (snapshot.counted_at or time.time()) - began
+            self._samples.append(Sample(began, snapshot, is_scheduled, took_s))
             return self._samples[-1]
 
     def since(self, at: float) -> list[Sample]:

@@ -8,6 +8,7 @@ from functools import partial
 from forge.api.faults import Injection
 from forge.drill import callers, stops, verdict
 from forge.drill.culprits import Case
+from forge.drill.health_checks import is_checked
 from forge.drill.jobs import possible_jobs
 from forge.drill.log_watch import LogWatch
 from forge.drill.outcomes import Breakage, Outage, TargetResult
@@ -189,11 +190,11 @@ class OutageRun:
         return self._rig.send_until(self._are_callers_back, self._show_missed) or self._await_quiet_logs()
 
     def _are_callers_back(self) -> bool:
-        missed = [caller for caller in self._awaited() if caller.is_missed]
+        missed = self._graph.replicas(self._missed())
         # Samples a second apart would each overlap a run of a frequent health check.
-        if any(caller.has_only_checks for caller in missed):
+        if any(is_checked(name, self._graph, self._samples[0]) for name in missed):
             self._rig.meter.read()
-        return not missed
+        return not self._missed()
 
     def _await_quiet_logs(self) -> str:
         """Send requests while the callers that are back log new errors. Return why the system then fails."""

@@ -110,6 +110,7 @@ class ContainerCallWatch:
     def read(self) -> CallSnapshot:
         helpers = dict(self._helpers)
         readings = parallel_map(_Helper.read, [*helpers.values()], _WORKERS)
+        counted_at = time.time()
         containers = self._containers()
         present_owners = self._owners(containers)
         # A caller that has just exited has lost the address from which its last packets came.
@@ -130,7 +131,8 @@ class ContainerCallWatch:
             form, *_ = container.health_check.get("Test") or ("NONE",)
             if end.kind == "service" and end in self._names and form != "NONE":
                 checks[self._names[end]] = check_runs(container, self._clock_lead_s, time.time())
-        return replace(self._log.add(sightings, listening, unobserved), check_runs=checks)
+        snapshot = self._log.add(sightings, listening, unobserved)
+        return replace(snapshot, check_runs=checks, counted_at=counted_at)
 
     def close(self) -> None:
         for end in list(self._helpers):

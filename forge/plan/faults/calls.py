@@ -64,12 +64,14 @@ class CallSnapshot(Frozen):
         listening: The ports on which each observed target listens now.
         unobserved: Why the calls to a target cannot be seen now. Its earlier calls stay in `calls`.
         check_runs: The runs of each health check that a container engine makes by itself.
+        counted_at: The Unix time by which the containers' counters had been read, or 0 without containers.
     """
 
     calls: Mapping[Call, CallActivity] = field(default_factory=dict)
     listening: Mapping[str, frozenset[int]] = field(default_factory=dict)
     unobserved: Mapping[str, str] = field(default_factory=dict)
     check_runs: Mapping[str, CheckRuns] = field(default_factory=dict)
+    counted_at: float = 0.0
 
 
 def combined(parts: Iterable[CallSnapshot]) -> CallSnapshot:
@@ -81,6 +83,7 @@ def combined(parts: Iterable[CallSnapshot]) -> CallSnapshot:
             {**whole.listening, **part.listening},
             {**whole.unobserved, **part.unobserved},
             {**whole.check_runs, **part.check_runs},
+            max(whole.counted_at, part.counted_at),
         )
     return whole
 
