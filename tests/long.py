@@ -52,6 +52,7 @@ LONG = {
         "tests/forge/contract tests/forge/sweep tests/forge/drill tests/forge/fault_run tests/forge/data_safety",
         3,
     ),
+    "days": Part(EMBEDDED, "tests/forge/days", 2),
     "forge": Part(EMBEDDED, "tests/forge", 3),
     "releases": Part(EMBEDDED, "tests", 3),
 }
@@ -60,6 +61,7 @@ REAL_LONG = {
     "docker-faults": Part(SERVERS, "tests/forge/contract tests/forge/data_safety", 2),
     "docker-sweeps": Part(SERVERS, "tests/forge/sweep tests/forge/drill tests/forge/fault_run"),
     "docker-projects": Part(SERVERS, "tests/forge/compose tests/forge/labs/images/test_edit_loop.py", 2),
+    "docker-days": Part(SERVERS, "tests/forge/days", 2),
     "docker-forge": Part(SERVERS, "tests/forge", 2),
     "convergence": Part(SERVERS, "tests/real/convergence", also=README_WALK),
     "composition": Part(SERVERS, "tests/real/composition"),

@@ -47,7 +47,7 @@ class Developer:
         """The developer's rows, or None while there is no volume."""
         self.may_stop = self.has_edited = False
         self.count = 0
-        self.settings = {"greeting": "0", "flavour": "0", "pasted": {}}
+        self.settings = {"lab": forge.folder.name, "greeting": "0", "flavour": "0", "pasted": {}}
         self.last_command_at = 0.0
         self.write(shop.FIRST_FILES)
         self.has_git = self.dice.random() < 0.6
@@ -170,7 +170,7 @@ class Developer:
         shutil.copytree(self.forge.folder, folder, ignore=shutil.ignore_patterns(".forge", ".git"))
         before = self.lab is not Lab.DOWN and self.tables()
         # Only a Compose project gives the lab a name for each folder.
-        flags = () if self.read("compose.yaml") else ("--name", "second")
+        flags = () if self.read("compose.yaml") else ("--name", folder.name)
         code, output = self.run_test(replace(self.forge, folder=folder), *flags, is_new=True)
         assert code == 0, output
         assert not before or self.tables() == before, "a second worktree has changed the data"

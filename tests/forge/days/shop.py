@@ -98,7 +98,7 @@ class Form(StrEnum):
     COMPOSE_BUILD = "Compose with a build"
 
 
-def definition(form, greeting, flavour, pasted):
+def definition(form, lab, greeting, flavour, pasted):
     """Return the files that define the lab. *pasted* has the settings that an error has told the user to add."""
     services = {
         "db": {"healthCheck": _tcp(7000)},
@@ -124,7 +124,7 @@ def definition(form, greeting, flavour, pasted):
             fields |= {"env": env[name], "job": name in ("release", "seed")}
             if form is Form.FORGE_YAML:
                 fields["command"] = lines[name].removeprefix("exec ")
-        document = HEAD | {"metadata": {"name": "shop"}, "spec": {"volumes": [{"name": "data"}]}}
+        document = HEAD | {"metadata": {"name": lab}, "spec": {"volumes": [{"name": "data"}]}}
         files = {}
         if form is Form.PROCFILE:
             files["Procfile"] = "".join(f"{name}: {line}\n" for name, line in lines.items())

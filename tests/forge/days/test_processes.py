@@ -5,6 +5,7 @@ import pytest
 from tests.forge.days.developer import Developer
 from tests.forge.days.shop import Form
 from tests.forge.kit.forked_forge import ForkedForge
+from tests.kit.docker_engine import new_name
 from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
@@ -22,7 +23,8 @@ class Days:
             "XDG_STATE_HOME": str(tmp_path / "xdg"),
             "FORGE_MIN_UPTIME": "0.05",
         }
-        forge = ForkedForge(tmp_path / "shop", env | {"GIT_CEILING_DIRECTORIES": str(tmp_path)}, 240)
+        # A lab's free ports follow from its name, so labs that start together need different names.
+        forge = ForkedForge(tmp_path / new_name(), env | {"GIT_CEILING_DIRECTORIES": str(tmp_path)}, 240)
         try:
             Developer(forge, self.form, seed).play(rounds)
         finally:
