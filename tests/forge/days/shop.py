@@ -64,11 +64,9 @@ def check(address):
 if __name__ == "__main__":
     check(os.environ["FORGE_WEB_ADDRESS"])
 """
-PYTEST = """
-import runpy
-def test_shop(lab):
-    runpy.run_path("tests/check.py")["check"](str(lab.address("web")))
-"""
+PYTEST = (
+    'import runpy\ndef test_shop(lab): runpy.run_path("tests/check.py")["check"](str(lab.address("web")))'
+)
 FIRST_FILES = {
     "store/db.py": STORE,
     "app/client.py": CLIENT,
