@@ -99,8 +99,8 @@ def test_a_restore_asks_git_only_if_it_starts_a_process(tmp_path, tmp_path_facto
         git(tmp_path, "init")
         forge.env |= {"PATH": f"{wrapper.parent}:{os.environ['PATH']}"}
         forge("up")
-        for fault, statuses in (("pause", 0), ("kill", 1)):
+        for fault, listings in (("pause", 0), ("kill", 1)):
             calls.write_text("")
             forge("fault", fault, "worker")
             forge("fault", "restore", "--all")
-            assert calls.read_text().count(" status ") == statuses
+            assert calls.read_text().count(" ls-files ") == listings
