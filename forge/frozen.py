@@ -38,8 +38,9 @@ def _as_dataclass(record: type, group: tuple[str, ...]) -> type:
     It is a copy, so that another thread never sees a half-built record.
     """
     annotations = annotationlib.get_annotations(record, format=annotationlib.Format.FORWARDREF)
+    attributes = vars(record).copy()  # another thread may be adding a compiled method
     body = {
-        name: value for name, value in vars(record).items() if name in annotations or name == "__post_init__"
+        name: value for name, value in attributes.items() if name in annotations or name == "__post_init__"
     }
     body |= {"__annotations__": annotations, "__module__": record.__module__, "__doc__": record.__name__}
     return dataclass(
