@@ -102,6 +102,10 @@ class FaultRun(ABC):
     def restartable(self, services: Collection[str]) -> set[str]:
         """Return those of the services that the run may kill or restart anyway."""
 
+    def stops_for_mounted_code(self) -> bool:
+        """Whether a container's edited mounts count as edited code, instead of only being listed."""
+        return False
+
     @abstractmethod
     def inject_faults(self, probe: probes.Probe) -> None:
         """Check the baseline and run the faults, and print each row as soon as it is known."""
@@ -215,8 +219,8 @@ class FaultRun(ABC):
         another runs old code, unless `--ignore-edits` was given.
         """
         rounds = self.rounds
-        code = rounds.edited_code()
         newer = rounds.newer_files()
+        code = rounds.edited_code(with_mounts=bool(newer) and self.stops_for_mounted_code())
         edited = {one.service for one in newer if one.are_edits}
         if rounds.survey.reset_method is ResetMethod.RESTART:
             outdated = {one.service for one in newer} | code.files.keys()

@@ -172,10 +172,10 @@ class Rounds:
         keys = frozenset(Key("service", name) for name in names)
         self._runner.options = replace(self._runner.options, left_alone=keys | self.kept_images)
 
-    def edited_code(self) -> EditedCode:
+    def edited_code(self, *, with_mounts: bool = False) -> EditedCode:
         """Return the source files that were edited after a service started, which still runs old code."""
         live = observe_services(self.located, is_quick=True).live
-        return find_edited_code(self.located, live, self._began, self.scripts)
+        return find_edited_code(self.located, live, self._began, self.scripts, with_mounts=with_mounts)
 
     def stateless_services(self) -> set[str]:
         """Return the services that are neither jobs nor known stores, and keep no data in a tmpfs."""

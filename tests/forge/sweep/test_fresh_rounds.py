@@ -118,6 +118,15 @@ def test_a_lab_that_you_started_keeps_its_memory_until_you_run_the_printed_comma
         assert (tmp_path / "starts").read_text().split() == ["started"] * 2
 
 
+@pytest.mark.long
+def test_a_sweep_that_leaves_out_its_kills_judges_no_old_mounted_code(tmp_path):
+    with proxy_lab(tmp_path) as forge:
+        forge("up")
+        (tmp_path / "app/server.py").write_text(SERVER + "# edited\n")
+        refusal = " ".join(forge("fault", "sweep", *QUICK, check=6).stderr.split())
+        assert ("FG0945" in refusal, "service restart a b proxy" in refusal) == (True, True)
+
+
 def add_services(folder, *services):
     config = json.loads((folder / "forge.yaml").read_text())
     config["spec"]["services"] += services
