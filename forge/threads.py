@@ -2,7 +2,7 @@
 
 import threading
 from collections import deque
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 
@@ -21,7 +21,7 @@ class CallAbandoned(Exception):
     """Raised by `call_until` when its caller stops waiting. The call continues on its daemon thread."""
 
 
-def parallel_map[T, R](function: Callable[[T], R], items: Sequence[T], workers: int) -> list[R]:
+def parallel_map[T, R](function: Callable[[T], R], items: Collection[T], workers: int = 8) -> list[R]:
     """Map a function over *items* in a thread pool, and return the results in order.
 
     An exception skips the items not yet started, and is raised when the others finish.
@@ -39,9 +39,32 @@ def parallel_map[T, R](function: Callable[[T], R], items: Sequence[T], workers: 
             failures.append(error)
             raise
 
+    with _pool(workers) as pool:
+        return list(pool.map(call, items))
+
+
+def all_at_once[T, R](function: Callable[[T], R], items: Collection[T]) -> dict[T, R]:
+    """Call a function on every item, each in its own thread. An exception is raised when all finish."""
+    with _pool(len(items) or 1) as pool:
+        futures = {item: pool.submit(function, item) for item in items}
+        wait(futures.values())
+    return {item: future.result() for item, future in futures.items()}
+
+
+@contextmanager
+def meanwhile[R](function: Callable[[], R]) -> Iterator[Future[R]]:
+    """Call a function in another thread during the `with` block. Leaving the block waits for it."""
+    with _pool(1) as pool:
+        future = pool.submit(function)
+        yield future
+        wait([future])
+
+
+@contextmanager
+def _pool(workers: int) -> Iterator[ThreadPoolExecutor]:
     with ThreadPoolExecutor(workers) as pool:
         try:
-            return list(pool.map(call, items))
+            yield pool
         except KeyboardInterrupt:
             ctrl_c.pass_on()  # leaving the block waits for the running calls
             raise

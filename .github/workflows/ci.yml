@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test, slow, real]
+        stage: [lint, test, slow, newest, real]
     with:
       stage: ${{ matrix.stage }}
       python: "3.14"

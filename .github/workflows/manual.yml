@@ -21,6 +21,7 @@ jobs:
       url: ${{ steps.deploy.outputs.page_url }}
     steps:
       - uses: actions/checkout@v4
+      - uses: actions/setup-python@v6
       - id: pages
         uses: actions/configure-pages@v5
       - run: make site

@@ -9,7 +9,7 @@ jobs:
     uses: ./.github/workflows/stage.yml
     strategy:
       matrix:
-        stage: [lint, test, slow, real]
+        stage: [lint, test, slow, newest, real]
     with:
       stage: ${{ matrix.stage }}
       python: "3.14"

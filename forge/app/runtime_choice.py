@@ -108,17 +108,27 @@ def _reject_to_skip_builds(spec: EnvironmentSpec, unreachable: ForgeError) -> No
     The embedded runtime builds nothing, so a test would pass there with a broken Dockerfile.
     """
     with IMPORT_LOCK:
-        from forge.host.engine.choice import chosen_by
+        from forge.host.engine.choice import chosen_by, docker_runs_podman
 
     built = [image.name for image in spec.images if image.build is not None]
-    if built and (setting := chosen_by(os.environ)):
+    if not built or not (setting := chosen_by(os.environ)):
+        return
+    without_images = "to run the lab without its images, pass --runtime embedded"
+    # The package podman-docker makes `docker` run Podman, and sets DOCKER_HOST in every shell.
+    if docker_runs_podman():
         raise ToolMissing(
             unreachable.code,
-            f"cannot build {', '.join(built)}, because the engine that {setting} names does not answer",
-            why=unreachable.why,
-            hint="start that engine; to run the lab without its images, pass --runtime embedded",
+            f"cannot build {', '.join(built)} with Docker, because the `docker` command here is Podman",
+            hint=f"pass --runtime podman; {without_images}",
             changed=False,
         )
+    raise ToolMissing(
+        unreachable.code,
+        f"cannot build {', '.join(built)}, because the engine that {setting} names does not answer",
+        why=unreachable.why,
+        hint=f"start that engine; {without_images}",
+        changed=False,
+    )
 
 
 def _has_processes(spec: EnvironmentSpec) -> bool:

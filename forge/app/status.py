@@ -1,7 +1,6 @@
 """`status`: the desired, recorded and live state of each resource, with any drift."""
 
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from forge.app.lab import LocatedLab, now
@@ -286,8 +285,7 @@ def probe_forwards(
         for key, one in desired.items()
         if key in running and isinstance(one.resource, ForwardResource)
     }
-    with ThreadPoolExecutor() as pool:
-        return dict(zip(forwards, pool.map(probe, forwards.values()), strict=True))
+    return dict(zip(forwards, parallel_map(probe, forwards.values()), strict=True))
 
 
 def _judge_services(

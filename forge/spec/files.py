@@ -2,6 +2,7 @@
 
 import errno
 import io
+import os
 import posixpath
 from collections.abc import Callable
 from enum import StrEnum
@@ -30,6 +31,10 @@ class Files(Protocol):
 
     def find(self, path: str, root: str) -> Found: ...
 
+    def root_for(self, path: str, root: str) -> str:
+        """Return the nearest parent of *root* that holds what *path* points to."""
+        ...
+
     def read(self, path: str, root: str) -> str | None:
         """Return the file's text, or None if it is missing, undecodable, too large or outside the root."""
         ...
@@ -40,6 +45,9 @@ class NoFiles(Frozen):
 
     def find(self, path: str, root: str) -> Found:  # noqa: ARG002 - required by the protocol
         return Found.FILE
+
+    def root_for(self, path: str, root: str) -> str:  # noqa: ARG002 - required by the protocol
+        return root
 
     def read(self, path: str, root: str) -> str | None:  # noqa: ARG002 - required by the protocol
         return None
@@ -62,6 +70,10 @@ class FolderFiles(Frozen):
             return Found.DIRECTORY if target.is_dir() else Found.FILE if target.exists() else Found.MISSING
         except OSError:
             return Found.MISSING
+
+    def root_for(self, path: str, root: str) -> str:
+        common = os.path.commonpath([os.path.realpath(self.folder / one) for one in (path, root)])
+        return os.path.relpath(common, os.path.realpath(self.folder))
 
     def read(self, path: str, root: str) -> str | None:
         target = self._inside(path, root)

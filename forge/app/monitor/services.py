@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
 from forge.state.model import State
+from forge.threads import parallel_map
 
 _UNKNOWN_SECRETS = "it was started with other settings, inputs or secrets, so its secrets cannot be masked"
 NOT_CHECKED = "its health has not been checked yet"
@@ -112,8 +112,7 @@ class ServiceReader:
                 live = with_exit_judged(live, wanted.lifetime, record)
             return LiveService(live, why_down=why_down(live, wanted, record))
 
-        with ThreadPoolExecutor(8) as pool:
-            return {one.live.key: one for one in pool.map(probe, own)}
+        return {one.live.key: one for one in parallel_map(probe, own)}
 
     def _unchecked(self, found: LiveService) -> LiveService:
         """Return what is known of a running service whose health check was not run."""
@@ -144,8 +143,7 @@ class ServiceReader:
     ) -> tuple[list[list[LogLine]], list[str]]:
         """Return the unmasked logs of the services whose secrets are known, and notes on the others."""
         shown = [live for live in services if self._knows_secrets(live, desired)]
-        with ThreadPoolExecutor(8) as pool:
-            logs = list(pool.map(lambda live: list(self._host.logs(live, tail=tail)), shown))
+        logs = parallel_map(lambda live: list(self._host.logs(live, tail=tail)), shown)
         notes = [f"{one.key.name} is not shown: {_UNKNOWN_SECRETS}." for one in services if one not in shown]
         return logs, notes
 

@@ -3,7 +3,7 @@
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.host.system import machine
 from forge.plan.clusters.kind_config import kind_nodes
-from forge.plan.reports.doctor import HostFacts, HostRequirements, Severity, inotify_finding
+from forge.plan.reports import doctor
 from forge.plan.resources import Driver
 
 
@@ -13,13 +13,6 @@ def inotify_warning(prepared: PreparedPlan) -> str:
     planned = [clusters[a.change.key] for a in prepared.plan.actions if a.change.key in clusters]
     if not any(cluster.driver is Driver.KIND for cluster in planned):
         return ""
-    facts = HostFacts(machine.system(), inotify_instances=machine.sysctl("fs.inotify.max_user_instances"))
-    needs = HostRequirements(
-        prepared.plan.runtime, 0, nodes=kind_nodes(prepared.desired_state.spec.spec.clusters)
-    )
-    finding = inotify_finding(facts, needs)
-    if finding.severity is Severity.OK or prepared.host.other_machine():
-        return ""
-    return (
-        f'inotify allows {finding.found}, so pods may crash with "too many open files"; run `{finding.fix}`'
-    )
+    nodes = kind_nodes(prepared.desired_state.spec.spec.clusters)
+    warning = doctor.inotify_warning(machine.sysctl("fs.inotify.max_user_instances"), nodes)
+    return "" if not warning or prepared.host.other_machine() else warning

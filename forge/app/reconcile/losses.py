@@ -1,7 +1,6 @@
 """Inspect the lab to find the data that a plan's changes would delete."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import cached_property
 from threading import Event
@@ -15,6 +14,7 @@ from forge.plan.resources import AuthorityResource, SecretResource, ServiceResou
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
 from forge.stack.changes import losses as step_losses
 from forge.stack.objects.cluster_view import ClusterView
+from forge.threads import parallel_map
 
 _MAY_DELETE = (Verb.UPDATE, Verb.REPLACE, Verb.REMOVE)
 
@@ -72,9 +72,8 @@ class LossFinder:
             loss = losses.service_loss(change, self._lost_files(change), self._live.host.runtime)
             return [] if loss is None else [loss]
 
-        with ThreadPoolExecutor() as pool:
-            results = pool.map(of_service, leaving)
-            return {change.key: found for change, found in zip(leaving, results, strict=True)}
+        results = parallel_map(of_service, leaving)
+        return {change.key: found for change, found in zip(leaving, results, strict=True)}
 
     def _lost_files(self, change: Change) -> Collection[str]:
         host = self._live.host

@@ -5,7 +5,6 @@ service that a fault has paused is not on the list, and so stays paused.
 """
 
 from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from forge.app.journal import Journal
@@ -20,6 +19,7 @@ from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import PAUSED, Condition, Key, Phase
 from forge.state.model import Suspension
+from forge.threads import all_at_once, meanwhile
 
 type Note = Callable[[str], None]
 
@@ -142,8 +142,7 @@ def await_serving(
     def await_cluster(key: Key) -> None:
         clusters.await_thawed(key.name, thawed.suspension.at, partial(report, key), cancel)
 
-    with ThreadPoolExecutor(1) as pool:
-        recovery = pool.submit(_on_each, recovering, await_cluster)
+    with meanwhile(partial(_on_each, recovering, await_cluster)) as recovery:
         try:
             desired = load_desired_state(lab, state, factories, lambda _: None)[0].resources
         except ForgeError as error:
@@ -164,7 +163,4 @@ def _on_each[T](keys: Iterable[Key], action: Callable[[Key], T]) -> dict[Key, T]
 
     Services must be frozen and thawed at the same moment, so that none sees another one hang.
     """
-    keys = tuple(keys)
-    with ThreadPoolExecutor(len(keys) or 1) as pool:
-        futures = {key: pool.submit(action, key) for key in keys}
-    return {key: future.result() for key, future in futures.items()}
+    return all_at_once(action, tuple(keys))

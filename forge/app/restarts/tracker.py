@@ -8,7 +8,6 @@ reload. A program whose inputs are unchanged must never be restarted.
 
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -31,7 +30,7 @@ from forge.plan.resources import (
 from forge.plan.restarts.planning import RestartTrigger
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Action, Change, Desired, Key, Need, Observed, Phase, Recorded, Verb
-from forge.threads import IMPORT_LOCK, in_background
+from forge.threads import IMPORT_LOCK, in_background, parallel_map
 
 if TYPE_CHECKING:
     from forge.app.restarts.workloads import WorkloadRestarts
@@ -92,10 +91,8 @@ class RestartTracker:
         Each trigger says whether that input has changed. This method restarts nothing.
         """
         found = [trigger for desired in self._desired.values() for trigger in self._of_service(desired)]
-        with ThreadPoolExecutor() as pool:
-            return found + [
-                trigger for part in pool.map(self._of_cluster, self._clusters) for trigger in part
-            ]
+        parts = parallel_map(self._of_cluster, self._clusters)
+        return found + [trigger for part in parts for trigger in part]
 
     def hooked_steps(self, changes: Iterable[Change]) -> set[Key]:
         """Return the steps whose Helm hooks must run again, because an image of theirs is rebuilt."""

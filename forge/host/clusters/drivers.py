@@ -6,7 +6,6 @@ after the driver was changed in that file.
 
 import threading
 from collections.abc import Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import cached_property
 from pathlib import Path
@@ -36,7 +35,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, Driver, RoutesResource
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Observed, Owner, Recorded
-from forge.threads import IMPORT_LOCK
+from forge.threads import IMPORT_LOCK, parallel_map
 
 if TYPE_CHECKING:
     from forge.host.clusters.embedded import EmbeddedClusters
@@ -123,10 +122,9 @@ class ClusterDrivers:
         self._names |= {target.key: target.full_name for target in clusters}
         by_driver = {d: [target for target in clusters if target.driver is d] for d in Driver}
         jobs = [(self._driver(driver).observe, group) for driver, group in by_driver.items() if group]
-        with ThreadPoolExecutor(max(1, len(jobs))) as pool:
-            with engine_errors("cannot inspect clusters"):
-                found = list(pool.map(lambda pair: pair[0](owner, pair[1]), jobs))
-            return {key: observed for part in found for key, observed in part.items()}
+        with engine_errors("cannot inspect clusters"):
+            found = parallel_map(lambda pair: pair[0](owner, pair[1]), jobs)
+        return {key: observed for part in found for key, observed in part.items()}
 
     def _driver(self, driver: Driver) -> KindClusters | EmbeddedClusters | ExistingClusters:
         match driver:

@@ -11,7 +11,6 @@ import socket
 import sys
 import time
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -40,6 +39,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.network.allocate import BlockLayout, block_layout
 from forge.plan.resources import ClusterResource
 from forge.plan.values import UNREACHABLE, Key, Observed, Owner, Phase
+from forge.threads import parallel_map
 
 PORT = 6443
 _GRACE_S = 10.0
@@ -82,11 +82,10 @@ class EmbeddedClusters:
         if not present:
             return {}
         statuses = {status.name: status for status in self._client.statuses()}
-        with ThreadPoolExecutor(len(present)) as pool:
-            observations = pool.map(
-                lambda target: _observe_one(target, statuses.get(_process_name(target.key.name))), present
-            )
-            return {observation.key: observation for observation in observations}
+        observations = parallel_map(
+            lambda target: _observe_one(target, statuses.get(_process_name(target.key.name))), present
+        )
+        return {observation.key: observation for observation in observations}
 
     def create(
         self,

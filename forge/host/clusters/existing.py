@@ -8,7 +8,6 @@ cluster.
 
 import os
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.resources import ClusterResource
 from forge.plan.values import Key, Observed, Owner, Phase
+from forge.threads import parallel_map
 
 type Identify = Callable[[ClusterAccess], str]
 """A function that returns a cluster's ID, or raises ForgeError."""
@@ -35,10 +35,7 @@ class ExistingClusters:
 
     def observe(self, owner: Owner, clusters: Sequence[ClusterTarget]) -> dict[Key, Observed]:  # noqa: ARG002 - the metadata names the owner
         present = [target for target in clusters if target.metadata is not None]
-        if not present:
-            return {}
-        with ThreadPoolExecutor(len(present)) as pool:
-            return {observation.key: observation for observation in pool.map(self._observe_one, present)}
+        return {observation.key: observation for observation in parallel_map(self._observe_one, present)}
 
     def _observe_one(self, target: ClusterTarget) -> Observed:
         metadata = target.metadata

@@ -14,7 +14,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import cached_property, partial
 from ipaddress import ip_address
 from itertools import chain
@@ -25,7 +25,7 @@ from urllib.parse import urlsplit
 from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host import command
 from forge.host.command import CommandOutput
-from forge.host.engine import clock, errors
+from forge.host.engine import clock, errors, silence
 from forge.host.engine.calls import Calls, ClientCalls, Filters, ObjectKind, checked
 from forge.host.engine.errors import EngineError
 from forge.host.engine.models import ContainerExit, ContainerInfo, NetworkInfo, normalize_image_id
@@ -202,7 +202,8 @@ class Engine:
         deadline = time.monotonic() + (_RESTART_S if self._has_responded else 0.0)
         while True:
             try:
-                result = call()
+                with self._announcing_silence():
+                    result = call()
             except TimeoutError, subprocess.TimeoutExpired:
                 raise errors.connection_lost(self.endpoint, f"no response within {timeout_s:g} s") from None
             except EngineError as error:
@@ -212,6 +213,10 @@ class Engine:
             else:
                 self._has_responded = True
                 return result
+
+    def _announcing_silence(self) -> AbstractContextManager[None]:
+        # Once the engine has responded, a long call is its work, which the progress shows.
+        return nullcontext() if self._has_responded else silence.announced(self.runtime, self.endpoint)
 
     def _change(self, call: Callable[[float], None], timeout_s: float = _TIMEOUT_S) -> None:
         """Make a call that takes its timeout, with the retries and errors of `run`."""
@@ -334,7 +339,7 @@ class Engine:
             argv = self.argv(
                 "version", "--format", name + " {{.Server.Version}} (API {{.Server.APIVersion}})"
             )
-        with command.start(argv) as running:
+        with command.start(argv) as running, self._announcing_silence():
             output = running.output(timeout_s=_PING_S)
         if output.code != 0:
             why = EngineError(output.err).reason or f"no response within {_PING_S:g} s"

@@ -329,6 +329,10 @@ def _cannot_create(engine: Engine, service: ServiceResource, raw: EngineError) -
     if "bind source path does not exist" in raw.message or "statfs" in raw.message:
         what = f"a volume source of service {service.name!r} is missing"
         hint = "create it, or correct the volume's source"
+        source = raw.message.partition("bind source path does not exist: ")[2].partition("\n")[0]
+        if source and Path(source).exists():
+            what = f"the engine's machine cannot see a volume source of service {service.name!r}"
+            hint = "share that folder with the engine's virtual machine, or move the lab to a shared folder"
         return OperationFailed("FG0311", what, why=error.reason, hint=hint, changed=False)
     name_taken = "is already in use" in raw.message
     if name_taken and (holder := engine.container(service.container)):

@@ -67,7 +67,9 @@ def build_input(
     Raises OperationFailed FG0711 if a file cannot be read, or if the build would copy a state directory from
     an additional context.
     """
-    with TemporaryDirectory(prefix="forge-build-") as temporary:
+    # Docker from a snap has a /tmp of its own, so it could not read the files there.
+    parent = recipe.state_dir if recipe.state_dir and Path(recipe.state_dir).is_dir() else None
+    with TemporaryDirectory(prefix="build-", dir=parent) as temporary:
         try:
             parsed = _parse(recipe, dockerfile)
             _reject_copied_state(reference, recipe, parsed, builder)

@@ -6,12 +6,12 @@ import posixpath
 import secrets
 import tarfile
 from collections.abc import Collection
-from concurrent.futures import ThreadPoolExecutor
 
 from forge.host import command
 from forge.host.engine import Engine, EngineError, containers, errors, labels
 from forge.plan.restarts.patch_layer import ImageFile, parents
 from forge.plan.values import Key, Owner
+from forge.threads import parallel_map
 
 _MISSING = ("Could not find the file", "No such container:path")
 
@@ -28,11 +28,9 @@ def read(engine: Engine, image_id: str, trees: Collection[str], owner: Owner) ->
     above = {parent for tree in trees for parent in parents(tree)}
     found: dict[str, ImageFile] = {}
     try:
-        with ThreadPoolExecutor() as pool:
-            parts = [pool.submit(_copy, engine, container, path, whole=False) for path in above]
-            parts += [pool.submit(_copy, engine, container, path, whole=True) for path in trees]
-        for part in parts:
-            found |= part.result()
+        copies = [(path, False) for path in above] + [(path, True) for path in trees]
+        for part in parallel_map(lambda one: _copy(engine, container, one[0], whole=one[1]), copies):
+            found |= part
     finally:
         containers.force_remove(engine, container)
     return found

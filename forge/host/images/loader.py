@@ -14,7 +14,6 @@ import tempfile
 import threading
 import weakref
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -41,7 +40,7 @@ from forge.plan.restarts.live_update import ImageHistory
 from forge.plan.restarts.patch_layer import LayerEntry, NeedsBuild
 from forge.plan.values import Owner
 from forge.spec.images import qualify
-from forge.threads import SharedCalls
+from forge.threads import SharedCalls, all_at_once, meanwhile
 
 
 def open_images(runtime: str, state_dir: Path, socket: str | None = None) -> Images:
@@ -150,8 +149,7 @@ class EngineImages:
     def on_nodes(self, cluster: ClusterResource, references: Collection[str]) -> Mapping[str, str]:
         if cluster.driver is not Driver.KIND or not references:
             return {}
-        with ThreadPoolExecutor(1) as pool:
-            in_engine = pool.submit(self._image_ids, tuple(references))
+        with meanwhile(lambda: self._image_ids(tuple(references))) as in_engine:
             running = [node for node in _with_images(self._all_nodes(), (cluster,)) if node.running]
             listings = _on_each(running, lambda node: kind_nodes.list_images(self._engine, node)).values()
         current = {}
@@ -406,8 +404,7 @@ def _with_images(by_cluster: Mapping[str, Sequence[Node]], clusters: Sequence[Cl
 
 
 def _on_each[T](targets: Sequence[Node], action: Callable[[Node], T]) -> dict[Node, T]:
-    with ThreadPoolExecutor(max(1, len(targets))) as pool:
-        return dict(zip(targets, pool.map(action, targets), strict=True))
+    return all_at_once(action, targets)
 
 
 def _megabytes(size: int) -> str:

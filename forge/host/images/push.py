@@ -41,10 +41,15 @@ def push_image(engine: Engine, reference: str, destination: str, progress: Progr
 
 
 def _cannot_push(engine: Engine, reference: str, name: str, why: str) -> OperationFailed:
+    registry = name.partition("/")[0]
+    hint = (
+        f"check that the registry is reachable; if it needs a login, run `{engine.runtime} login {registry}`"
+    )
+    if "HTTP response to HTTPS client" in why:
+        hint = f"the registry has no TLS, so add {registry} to the engine's `insecure-registries`"
     return OperationFailed(
         "FG0852",
         f"cannot push image {reference!r} to {name}",
         why=why,
-        hint=f"check that the registry is reachable; if it needs a login, run `{engine.runtime} login "
-        f"{name.partition('/')[0]}`",
+        hint=hint,
     )

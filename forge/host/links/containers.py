@@ -8,7 +8,6 @@ parsed into rules, and may differ between versions of iproute2.
 import hashlib
 import threading
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -29,6 +28,7 @@ from forge.plan.faults.links import END_KINDS, INBOUND_MODULES, Paths, Refusal, 
 from forge.plan.faults.records import HOST
 from forge.plan.interfaces.calls import CallWatch
 from forge.plan.values import Key
+from forge.threads import parallel_map
 
 
 class Member(Frozen):
@@ -100,13 +100,11 @@ class ContainerLinks:
         self._write(
             known | {name: Applied(classes=m.classes or m.applied.classes) for name, m in changing.items()}
         )
-        with ThreadPoolExecutor() as pool:
-            self._write(known | dict(zip(changing, pool.map(self._change, changing.values()), strict=True)))
+        self._write(known | dict(zip(changing, parallel_map(self._change, changing.values()), strict=True)))
 
     def drift(self, wanted: Topology) -> Mapping[frozenset[Key], str]:
         members = [member for member in self._members(wanted, self._containers(wanted)) if member.classes]
-        with ThreadPoolExecutor() as pool:
-            intact = list(pool.map(self._is_intact, members))
+        intact = parallel_map(self._is_intact, members)
         found = {}
         for member, is_intact in zip(members, intact, strict=True):
             name = member.container.name

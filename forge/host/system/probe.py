@@ -4,11 +4,10 @@ They are imported on first use, because they need asyncio and ssl, which are slo
 """
 
 from collections.abc import Coroutine
-from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 from forge.probes.result import ProbeResult, http_request, status_result, timeout_result
-from forge.threads import IMPORT_LOCK
+from forge.threads import IMPORT_LOCK, in_background
 
 if TYPE_CHECKING:
     from forge.probes.network import Exempt
@@ -38,5 +37,4 @@ def _wait(probe: Coroutine[None, None, ProbeResult]) -> ProbeResult:
     with IMPORT_LOCK:
         import asyncio
 
-    with ThreadPoolExecutor(1) as pool:  # the caller's thread may be running an event loop
-        return pool.submit(asyncio.run, probe).result()
+    return in_background(lambda: asyncio.run(probe)).result()  # this thread may be running an event loop

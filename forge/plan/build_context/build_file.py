@@ -21,8 +21,9 @@ class BuildFile(Frozen):
 
     Attributes:
         parents: The images of FROM, `COPY --from` and `RUN --mount=from`.
-        copies_from: The origin and source path of each `COPY --from`. The origin may be an additional
-            context. A FROM counts as a copy of the path "", which is all of its origin.
+        copies_from: The origin and source path of each `COPY --from` and `RUN --mount=from`. The origin
+            may be an additional context. A FROM counts as a copy of the path "", which is all of its
+            origin.
     """
 
     parents: tuple[str, ...] = ()
@@ -138,10 +139,12 @@ class _Stages:
             if not flag.startswith("--mount="):
                 continue
             mount = self._options(flag.removeprefix("--mount=").split(","))
+            source = mount.get("source", mount.get("src", "."))
             if "from" in mount:
                 self._stage.include(self._stage_or_image(mount["from"]))
+                self._stage.copies_from.add((mount["from"], _relative(source)))
             elif mount.get("type", "bind") == "bind":
-                self._add_source(instruction, mount.get("source", mount.get("src", ".")))
+                self._add_source(instruction, source)
         script = " ".join([*instruction.args, *(heredoc.content for heredoc in instruction.heredocs)])
         command = RunCommand(instruction.start_line, tuple(_PATH_WORD.findall(script)))
         for runs in self._stage.copies.values():

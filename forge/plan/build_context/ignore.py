@@ -1,83 +1,64 @@
-"""Match paths against a .dockerignore file. No I/O.
-
-pathspec does the globbing. Docker differs from git in that every pattern is anchored at the context root,
-and `!` can re-include a file inside an excluded directory.
-"""
+"""Match paths against a .dockerignore file, with a port of Docker's own matcher. No I/O."""
 
 import posixpath
-import re
 import warnings
-from functools import cache, lru_cache
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from forge.frozen import Frozen
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
-    from pathspec.patterns.gitignore.spec import GitIgnoreSpecPattern
+    from e2b_dockerfile_utils import PatternMatcher
+
+type Rule = tuple[str, bool]
 
 
 class DockerIgnore(Frozen):
     """The rules of a .dockerignore file.
 
     Attributes:
-        rules: (pattern, whether it excludes), last line first, because the last match decides.
+        rules: (pattern, whether it excludes), in the file's order. The last match decides.
     """
 
-    rules: tuple[tuple[str, bool], ...] = ()
+    rules: tuple[Rule, ...] = ()
 
     @classmethod
     def parse(cls, text: str) -> DockerIgnore:
-        lines = [line.strip() for line in reversed(text.removeprefix("\ufeff").splitlines())]
+        lines = [line.strip() for line in text.removeprefix("\ufeff").splitlines()]
         return cls(tuple((_normalize(line), line[0] != "!") for line in lines if line and line[0] != "#"))
 
     def excludes(self, path: str) -> bool:
         """Return True if the rules exclude *path*, which is relative to the build context."""
-        return next((excludes for pattern, excludes in self.rules if _matches(pattern, path)), False)
+        return bool(path) and _matcher(self.rules).matches(path)
 
     def excludes_tree(self, folder: str) -> bool:
         """Whether *folder* is excluded and no later `!` pattern can match anything in it."""
-        for pattern, excludes in self.rules:
-            if _matches(pattern, folder):
-                return excludes
-            if not excludes and _may_match_below(pattern, folder):
-                return False
-        return False
+        if not self.excludes(folder):
+            return False
+        for number, rule in reversed(list(enumerate(self.rules))):
+            if not rule[1] and _matcher((rule,)).may_match_under(folder):
+                # Docker skips a later rule for a folder that is already excluded, so that rule hides nothing.
+                return not _matcher(self.rules[:number]).matches(folder)
+        return True
 
 
 def _normalize(line: str) -> str:
-    pattern = posixpath.normpath(line.removeprefix("!").strip().lstrip("/"))
-    # In .dockerignore, `**.go` matches in any folder. pathspec follows git, where it matches only in one, so
-    # the pattern is rewritten as `**/*.go`.
-    return re.sub(r"(^|/)\*\*(?=[^/])", r"\1**/*", pattern)
+    return posixpath.normpath(line.removeprefix("!").strip().lstrip("/"))
 
 
-def _may_match_below(pattern: str, folder: str) -> bool:
-    for glob, name in zip(pattern.split("/"), folder.split("/"), strict=False):
-        if "**" in glob:
-            return True
-        if not _matches(glob, name):
-            return False
-    return True
-
-
-def _matches(pattern: str, path: str) -> bool:
-    """Whether the pattern matches *path* or one of its parents."""
-    return bool(
-        path and (_compile(pattern).match_file(path) or _matches_folder(pattern, path.rpartition("/")[0]))
-    )
-
-
-_matches_folder = lru_cache(4096)(_matches)  # asked again for every file in the folder
-
-
-@cache
-def _compile(pattern: str) -> GitIgnoreSpecPattern:
+@lru_cache(1024)
+def _matcher(rules: tuple[Rule, ...]) -> PatternMatcher:
     with IMPORT_LOCK:
-        from pathspec.patterns.gitignore.spec import GitIgnoreSpecPattern
+        from e2b_dockerfile_utils import PatternMatcher
 
-    try:
-        with warnings.catch_warnings(action="ignore", category=FutureWarning):  # re warns about `[[`
-            return GitIgnoreSpecPattern(f"/{pattern}")
-    except ValueError, re.error:
-        return GitIgnoreSpecPattern("")  # matches nothing; the build reports the bad pattern
+    valid = []
+    with warnings.catch_warnings(action="ignore", category=FutureWarning):  # re warns about `[[`
+        for pattern, excludes in rules:
+            line = f"/{pattern}" if excludes else f"!/{pattern}"  # the slash keeps a leading `#` or `!`
+            try:
+                PatternMatcher([line])
+            except ValueError:
+                continue  # the build reports the bad pattern
+            valid.append(line)
+        return PatternMatcher(valid)

@@ -35,7 +35,7 @@ def without_state(ignore_file: str, copied: Iterable[str] = (), folders: Sequenc
     lines += [f"!{path}" for path in named if not given.excludes(path)]
     # The last matching line decides, so the user's rules are repeated for the named paths. `**/*.key` thus
     # still applies inside a folder of certificates that the build copies.
-    for pattern, excludes in reversed(given.rules):
+    for pattern, excludes in given.rules:
         sign = "" if excludes else "!"
         if _is_inside(pattern, folders):
             lines.append(f"{sign}{pattern}")

@@ -231,9 +231,24 @@ def _files(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     )
 
 
+def inotify_needed(nodes: int) -> int:
+    return max(MIN_INOTIFY_INSTANCES, _INOTIFY_PER_NODE * nodes)
+
+
+def inotify_warning(instances: int | None, nodes: int) -> str:
+    """Return a warning with its `sysctl` command if the limit looks too low for the nodes, or else ""."""
+    facts = HostFacts("Linux", inotify_instances=instances)
+    finding = inotify_finding(facts, HostRequirements("docker", 0, nodes=nodes))
+    if finding.severity is Severity.OK:
+        return ""
+    return (
+        f'inotify allows {finding.found}, so pods may crash with "too many open files"; run `{finding.fix}`'
+    )
+
+
 def inotify_finding(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     instances = facts.inotify_instances
-    wanted = max(MIN_INOTIFY_INSTANCES, _INOTIFY_PER_NODE * needs.nodes)
+    wanted = inotify_needed(needs.nodes)
     fix = f"sudo sysctl fs.inotify.max_user_instances={max(512, wanted)} fs.inotify.max_user_watches=524288"
     if facts.is_engine_elsewhere:
         found = f"not checked: the limit is that of the engine's machine, and {wanted} instances are needed"

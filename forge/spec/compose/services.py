@@ -104,8 +104,8 @@ def _dependencies(service: Fields, project: Project) -> list[Fields]:
 def _restart(service: Fields) -> Fields:
     policy, _, limit = service.get("restart", "").partition(":")
     if swarm_policy := nested(service, "deploy.restart_policy"):
-        policy = swarm_policy.get("condition", "")
-        limit = str(swarm_policy.get("max_attempts", ""))
+        policy = swarm_policy.get("condition", policy)
+        limit = str(swarm_policy.get("max_attempts", limit))
     fields: Fields = {"restart": _SWARM_RESTART.get(policy, policy)}
     if policy == "on-failure" and limit.isdecimal():
         fields["maxRestarts"] = int(limit) or None

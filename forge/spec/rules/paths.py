@@ -52,6 +52,7 @@ def paths_stay_inside(environment: Environment, source: Source, files: Files) ->
     root = environment.spec.root
     main = posixpath.basename(source.file) if len(source.documents) > 1 else "this file"
     where = f"the directory of {main}" if root in (".", "./") else f"spec.root ({root})"
+    linked = []
     for used in used_paths(environment):
         if escapes_root(_TEMPLATE.sub("x", used.path), root):
             help_ = "move it inside, or set spec.root to a parent directory"
@@ -59,10 +60,18 @@ def paths_stay_inside(environment: Environment, source: Source, files: Files) ->
                 help_ = f"allow a parent directory in {main}, as in spec: {{root: ..}}"
             yield source.problem("FG0112", f"the path is outside {where}", used.at, help=help_)
         elif used.is_plain and files.find(used.path, root) is Found.OUTSIDE:
-            message = f"a symbolic link on this path points outside {where}"
-            yield source.problem(
-                "FG0112", message, used.at, help="replace the link, or set spec.root to a parent directory"
-            )
+            linked.append(used)
+    if not linked:
+        return
+    # One line allows all the links, so they make one problem.
+    wider = root
+    for used in linked:
+        wider = files.root_for(used.path, wider)
+    message = f"a symbolic link on this path points outside {where}"
+    if len(linked) > 1:
+        message += f"; {len(linked)} paths have such a link"
+    help_ = "replace the link" if wider == root else f"replace the link, or add `root: {wider}` under `spec`"
+    yield source.problem("FG0112", message, linked[0].at, help=help_)
 
 
 def files_exist(environment: Environment, source: Source, files: Files) -> Iterator[Problem]:

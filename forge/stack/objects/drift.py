@@ -6,13 +6,13 @@ This covers objects that Forge applied and those that helm applied.
 import hashlib
 import json
 from collections.abc import Callable, Collection, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
 from forge.stack.objects.handover import HELM_MANAGER, is_written_by
 from forge.stack.objects.ignored_fields import placeholders, watched_fields
+from forge.threads import parallel_map
 
 _HELM = "helm:"
 """Prefix of `ObjectRef.fields` for an object of a Helm release."""
@@ -26,8 +26,7 @@ _WORKERS = 8
 
 def in_parallel[T, R](call: Callable[[T], R], items: Iterable[T]) -> list[R]:
     """Call a function on each item in threads, for calls that mostly wait for the API server."""
-    with ThreadPoolExecutor(_WORKERS) as pool:
-        return list(pool.map(call, items))
+    return parallel_map(call, list(items), _WORKERS)
 
 
 def observe_objects(kube: Kube, refs: Collection[ObjectRef]) -> dict[ObjectRef, ObjectRef]:

@@ -60,7 +60,7 @@ def with_helm_advice(error: ForgeError) -> ForgeError:
     """Return the error of a failed build, with a hint if kubectl could not run helm for `helmCharts`."""
     if any("helm version -c" in line for line in error.detail):
         error.hint = (
-            "`helmCharts` needs helm 3 on PATH, because kubectl 1.35 and older cannot run helm 4; "
+            "kubectl 1.35 and older cannot run helm 4 for `helmCharts`; use kubectl 1.36 or helm 3, "
             "or install the chart with a `helm` step"
         )
     return error

@@ -115,5 +115,8 @@ def test_an_additional_context_stops_a_build_only_if_it_copies_the_state(engine,
     for source in (".", "other", "*", ".forge"):
         with pytest.raises(OperationFailed, match="keep a lab's keys out"):
             copy(source)
+    mounted = {"context": project / "app", "contexts": (("repo", str(project)),)}
+    with pytest.raises(OperationFailed, match="keep a lab's keys out"):
+        built(engine, project, "RUN --mount=from=repo,target=/src cp -r /src /app", **mounted)
     (project / ".dockerignore").write_text("**/.forge\nmy*\nci-state")
     assert copy(".").intersection(FILES) == {ENV, "app.json"}

@@ -1,5 +1,6 @@
 """Forge deletes data only when told to. Each rule has rows for what it stops, and for what must go on."""
 
+import os
 import secrets
 import shlex
 import sys
@@ -208,6 +209,14 @@ def on_auto(world):
     world.forge.env["FORGE_RUNTIME"] = ""
 
 
+def with_podman_docker(world):
+    stand_in = world.forge.folder / "bin/docker"
+    stand_in.parent.mkdir()
+    stand_in.write_text('#!/bin/sh\n[ "$1" = --version ] || exit 125\necho podman version 5.8.2\n')
+    stand_in.chmod(0o755)
+    world.forge.env["PATH"] = f"{stand_in.parent}:{os.environ['PATH']}"
+
+
 def create_claim(name, **labels):
     def step(world):
         manifest = claim(name)
@@ -331,6 +340,10 @@ ON_EMBEDDED = {
         on_auto, file("Dockerfile", "broken"), db(build={"context": "."}), run("status"), run("plan"),
         stops("up", "FG0301", "DOCKER_HOST", code=7), stops("test -- true", "FG0301", code=7), NO_STATE,
         run("up --runtime embedded"), run("test -- true"), DOWN, db(), run("up", says="runtime: embedded"),
+    ),
+    "a docker command that runs Podman is not an engine that is down": (
+        on_auto, with_podman_docker, file("Dockerfile", "broken"), db(build={"context": "."}),
+        stops("up", "FG0301", "--runtime podman", code=7), NO_STATE,
     ),
     "a secret that the user writes is their choice": (
         db(secret=True), UP, DOWN, file(".forge/secrets/pw/value", "mine"), UP, in_db("echo $PW", "mine"),

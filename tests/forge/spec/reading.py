@@ -42,6 +42,9 @@ class KnownFiles:
     texts: Mapping[str, str | None] = field(default_factory=dict)
     outside: frozenset[str] = frozenset()
 
+    def root_for(self, path: str, root: str) -> str:
+        return ".."
+
     def find(self, path: str, root: str) -> Found:
         if path in self.outside:
             return Found.OUTSIDE

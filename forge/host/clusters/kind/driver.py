@@ -4,7 +4,6 @@ import os
 import tempfile
 import threading
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import cache, partial
@@ -19,6 +18,7 @@ from forge.host.clusters.kind import (
     control_planes,
     faulted_nodes,
     foreign,
+    inotify,
     kind_cli,
     node_partition,
     nodes,
@@ -40,6 +40,7 @@ from forge.plan.faults.records import FaultMode
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.values import Key, Observed, Owner, Phase
+from forge.threads import parallel_map
 
 _PROBE_TIMEOUT_S: Final = 2.0
 _NODES_KEPT: Final = (
@@ -73,14 +74,8 @@ class KindClusters:
         }
         if present:
             networks = cache(partial(nodes.owners, self._engine))  # needed only if an API is down
-            with ThreadPoolExecutor(min(8, len(present))) as pool:
-                observations = pool.map(
-                    lambda pair: KindObserver(owner, pair[0], pair[1], networks).observe(), present
-                )
-                seen |= {
-                    target.key: observation
-                    for (target, _), observation in zip(present, observations, strict=True)
-                }
+            observers = {target.key: KindObserver(owner, target, its, networks) for target, its in present}
+            seen |= zip(observers, parallel_map(KindObserver.observe, observers.values()), strict=True)
         for target, its_nodes in present:
             observation = seen[target.key]
             is_running = (
@@ -271,6 +266,8 @@ class KindClusters:
             control_planes.open_to_pods(api, wanted.name)
         identity = _write_marker(api, metadata)
         made = nodes.find(self._engine, wanted.full_name).get(wanted.full_name, ())
+        if warning := inotify.warning_for_other_machine(self._engine, made[0]):
+            progress(WarningNote(warning))
         NodeBoot.inspect(self._engine, made).record(folder)
         power.record_addresses(self._engine, made, folder)
         folder.write(targets.mark_created(metadata, identity, nodes.network_server(made)))

@@ -5,8 +5,7 @@ kind cannot add Forge's labels to its containers, so ownership comes from the la
 
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import field
 
@@ -14,6 +13,7 @@ from forge.frozen import Frozen
 from forge.host.engine import Engine, EngineError, containers, labels
 from forge.host.engine.models import ContainerInfo
 from forge.plan.values import Owner
+from forge.threads import all_at_once
 
 CLUSTER = "io.x-k8s.kind.cluster"
 ROLE = "io.x-k8s.kind.role"
@@ -151,12 +151,12 @@ def _start(engine: Engine, node: Node) -> None:
 
 
 def restart(engine: Engine, nodes: Collection[Node]) -> None:
-    _in_parallel(nodes, lambda n: engine.run("container", "restart", "-t", str(_STOP_S), n.id))
+    all_at_once(lambda n: engine.run("container", "restart", "-t", str(_STOP_S), n.id), nodes)
 
 
 def stop(engine: Engine, nodes: Collection[Node]) -> None:
     """Stop the nodes, ignoring missing and already stopped ones."""
-    _in_parallel(nodes, lambda n: _stop(engine, n))
+    all_at_once(lambda n: _stop(engine, n), nodes)
 
 
 def _stop(engine: Engine, node: Node) -> None:
@@ -169,7 +169,7 @@ def _stop(engine: Engine, node: Node) -> None:
 
 def remove(engine: Engine, nodes: Collection[Node]) -> None:
     """Remove the nodes and their anonymous volumes, ignoring missing ones."""
-    _in_parallel(nodes, lambda n: _remove(engine, n))
+    all_at_once(lambda n: _remove(engine, n), nodes)
 
 
 def _remove(engine: Engine, node: Node) -> None:
@@ -193,10 +193,3 @@ def remove_all(engine: Engine, cluster: str, within_s: float = 10.0) -> None:
             remove(engine, nodes)
         quiet = 0.0 if nodes else quiet + 0.1
         time.sleep(0.1)
-
-
-def _in_parallel(nodes: Collection[Node], act: Callable[[Node], object]) -> None:
-    if not nodes:
-        return
-    with ThreadPoolExecutor(len(nodes)) as pool:
-        list(pool.map(act, nodes))

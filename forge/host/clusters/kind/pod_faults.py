@@ -1,12 +1,12 @@
 """Pause, suspend and kill pod containers through the containerd of KIND nodes, bypassing the kubelet."""
 
 from collections.abc import Collection, Mapping
-from concurrent.futures import ThreadPoolExecutor
 
 from forge.errors import OperationFailed
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.paused import require_none_paused
 from forge.host.engine import Engine
+from forge.threads import all_at_once
 
 # Each script takes containerd filters as arguments. A container may exit at any moment, so success is
 # judged by the task list, not by the exit code of `pause` or `kill`.
@@ -71,14 +71,8 @@ def _run_on_nodes(engine: Engine, cluster: str, pods: Mapping[str, str], action:
         why = f"the engine has no container for the node {min(unknown)}"
         raise OperationFailed("FG0788", f"cannot {action} pod containers in cluster {cluster}", why=why)
     running = [node for node in present if node.running]
-    with ThreadPoolExecutor() as pool:
-        futures = [
-            pool.submit(_run, engine, node, uids, action)
-            for node in running
-            if (uids := [uid for uid, name in pods.items() if name == node.name])
-        ]
-    for future in futures:
-        future.result()
+    uids = {node: [uid for uid, name in pods.items() if name == node.name] for node in running}
+    all_at_once(lambda node: _run(engine, node, uids[node], action), [node for node in running if uids[node]])
     needed = [node for node in present if node.name in pods.values()]
     require_none_paused(engine, needed, f"cannot {action} pod containers in cluster {cluster}")
     return not unknown and all(node.running for node in needed)

@@ -31,6 +31,8 @@ from forge.plan.build_context.ignore import DockerIgnore
         pytest.param("a.b", "aXb", False, id="a dot is a dot"),
         pytest.param("*.py[cod]", "a.pyc", True, id="a character class"),
         pytest.param("[^a]", "a", False, id="a negated class"),
+        pytest.param("[!a]", "a", True, id="an exclamation mark does not negate a class"),
+        pytest.param("**/*.md\n!src", "src/a.md", True, id="a folder that was not hidden takes nothing back"),
         pytest.param("\\*", "a", False, id="an escaped star"),
         pytest.param("**.go", "b/a.go", True, id="two stars before a suffix"),
         pytest.param("**/cache", "a/b/cache/c", True, id="a folder at any depth"),

@@ -2,6 +2,7 @@
 
 import pytest
 
+from forge.spec.files import FolderFiles
 from tests.forge.spec.reading import HEAD, KnownFiles, told
 
 FILES = KnownFiles(
@@ -81,3 +82,19 @@ def test_a_root_is_this_folder_or_one_above(root: str) -> None:
 @pytest.mark.parametrize("root", ["/", "a", "../a", "''", ".../x", "a/.."])
 def test_other_roots_are_rejected(root: str) -> None:
     assert [line[:6] for line in told(f"  root: {root}\n")] == ["FG0104"]
+
+
+def test_links_out_of_the_root_make_one_problem_with_the_line_that_allows_them(tmp_path):
+    lab = tmp_path / "labs/ha"
+    lab.mkdir(parents=True)
+    for name, target in (("a.yaml", "labs/plain/a.yaml"), ("b.yaml", "deploy/b.yaml")):
+        (tmp_path / target).parent.mkdir()
+        (tmp_path / target).write_text("{}")
+        (lab / name).symlink_to(tmp_path / target)
+    steps = "  stacks: {s: {steps: [{type: manifest, path: a.yaml}, {type: manifest, path: b.yaml}]}}\n"
+    files = FolderFiles(lab)
+    [problem] = told(steps, files=files)
+    assert problem.endswith("2 paths have such a link")
+    root = files.root_for("b.yaml", files.root_for("a.yaml", "."))
+    assert root == "../.."
+    assert told(f"  root: {root}\n{steps}", files=files) == []
