@@ -32,8 +32,8 @@ from forge.errors import ForgeError
 from forge.notes import WarningNote
 from forge.plan.faults.records import Fault
 from forge.plan.readiness.crashes import ServiceRun, crashes, deaths, unexplained_exits
-from forge.plan.readiness.lifetimes import EXITED
 from forge.plan.resources import ServiceTarget
+from forge.plan.values import Mark
 from forge.state.activity import INJECTED, Activity, ActivityLog, describe
 from forge.state.lock import current_holder
 from forge.threads import in_background
@@ -309,7 +309,7 @@ class Timeline:
                     text = f"service {name} {how} without a fault"
                     self.events.append(TimelineEvent(now, lane, text, now - self._inspected_at))
                 for name in () if after_restarts else unexplained_exits(self._runs, runs):
-                    self.events.append(TimelineEvent(now, NOTE, f"service {name} {EXITED}"))
+                    self.events.append(TimelineEvent(now, NOTE, f"service {name} {Mark.EXITED.value}"))
             self._runs = runs
             self._inspected_at = now
 

@@ -20,7 +20,7 @@ from forge.plan.readiness.lifetimes import with_exit_judged
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.runtimes import traits_of
 from forge.plan.services.volumes import is_named_volume, with_retention
-from forge.plan.values import PENDING, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
+from forge.plan.values import Desired, Key, Mark, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK, in_background
 
@@ -158,9 +158,9 @@ def _with_build_checked(
     build, or a parent image has changed.
     """
     if record.phase is RecordPhase.CREATED and record.id not in ("", live.id):
-        return replace(live, phase=Phase.BROKEN, detail="its tag names an image that this lab did not build")
+        return live.broken("its tag names an image that this lab did not build")
     if lab.images.has_new_parent(image):
-        return replace(live, phase=Phase.BROKEN, detail="an image that it is built from has changed")
+        return live.broken("an image that it is built from has changed")
     return live
 
 
@@ -284,7 +284,7 @@ def _with_drift(live: Observed, desired: Desired, lab: resource_kind.LabAdapters
         and isinstance(kind, resource_kind.CheckedKind)
         and (drift := kind.find_drift(desired, lab))
     ):
-        return replace(live, phase=Phase.BROKEN, detail=drift)
+        return live.broken(drift)
     return live
 
 
@@ -326,13 +326,13 @@ def from_record(live_state: ObservedState, key: Key, record: Recorded, drift: st
     record's fingerprint is empty, which marks drift. *drift* is its cause, if that is known.
     """
     phase = Phase.PRESENT
-    detail = ""
+    detail, mark = "", Mark.NONE
     if record.phase is not RecordPhase.CREATED:
         phase, detail = Phase.BROKEN, "its last apply did not finish"
     elif record.expires_at is not None and record.expires_at <= live_state.now:
         phase, detail = Phase.BROKEN, "it is due for renewal"
     elif record.pending:
-        phase, detail = Phase.BROKEN, PENDING
+        phase, detail, mark = Phase.BROKEN, Mark.PENDING.value, Mark.PENDING
     elif not record.fingerprint:
         phase, detail = Phase.BROKEN, drift or "it was modified outside Forge"
     return Observed(
@@ -342,6 +342,7 @@ def from_record(live_state: ObservedState, key: Key, record: Recorded, drift: st
         phase,
         id=record.id,
         detail=detail,
+        mark=mark,
         needs_lab=record.has_undo,
     )
 

@@ -26,11 +26,11 @@ from forge.plan.faults.records import services_with_full_disks
 from forge.plan.interfaces.host import AS_SERVICE, CommandSettings, Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.readiness.crashes import ServiceRun
-from forge.plan.readiness.lifetimes import EXITED, with_exit_judged
+from forge.plan.readiness.lifetimes import with_exit_judged
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
 from forge.plan.shutdown import report_forced_end
-from forge.plan.values import Key, Observed, Phase, Plan, Recorded, RecordPhase
+from forge.plan.values import Key, Mark, Observed, Phase, Plan, Recorded, RecordPhase
 from forge.spec.lifetime import Lifetime
 
 
@@ -181,7 +181,7 @@ def _finished_one_offs(lab: LocatedLab, request: RunOptions) -> set[Key]:
         record = found.state.resources.get(live.key)
         if record is None or name not in lifetimes or record.has_listened or record.resume:
             continue
-        if with_exit_judged(live, lifetimes[name], record).detail == EXITED:
+        if with_exit_judged(live, lifetimes[name], record).mark is Mark.EXITED:
             finished.add(live.key)
     return finished
 

@@ -11,25 +11,24 @@ from dataclasses import replace
 from forge.errors import NotOurs, UsageError
 from forge.plan.images.build_inputs import changed_inputs_text
 from forge.plan.kinds import TRAITS
-from forge.plan.readiness.lifetimes import EXITED, REPEAT_FAILED
 from forge.plan.resources import ServiceResource
 from forge.plan.restarts.planning import RestartTrigger, with_causes, with_restarts
 from forge.plan.services.volumes import CACHE_VOLUMES, declared_size, is_named_volume, is_resized
 from forge.plan.values import (
-    UNREACHABLE,
     Change,
     Desired,
     Key,
+    Mark,
     Observed,
     Owner,
     Phase,
+    Reason,
     Recorded,
     RecordPhase,
     Verb,
 )
 
 DIFFERS = "configuration differs"
-RUNS_UNDO = "; runs its undo command"
 _KIND_ORDER = tuple(TRAITS)
 
 
@@ -99,7 +98,8 @@ def _skip_deleted_clusters(changes: dict[Key, Change], observed: Mapping[Key, Ob
         if change.verb is not Verb.REMOVE or key.cluster is None:
             left[key] = change
         elif observed[key].needs_lab:
-            left[key] = replace(change, cause=change.cause + RUNS_UNDO)
+            cause = f"{change.cause}; runs its undo command"
+            left[key] = replace(change, cause=cause, reason=Reason.REMOVED_WITH_UNDO)
         elif key.cluster not in deleted:
             left[key] = change
     return left
@@ -197,7 +197,9 @@ def change_of(desired: Desired, found: Observed | None, recorded: Recorded | Non
         return Change(Verb.UPDATE, key, "depends on values known only during `up`")
     if found.fingerprint != desired.fingerprint:
         is_reused = key.traits.is_storage and found.fingerprint is None
-        return Change(_fix_verb(desired), key, "reuses its data" if is_reused else DIFFERS)
+        if is_reused:
+            return Change(_fix_verb(desired), key, "reuses its data")
+        return Change(_fix_verb(desired), key, DIFFERS, reason=Reason.EDITED)
     if recorded is not None and recorded.phase is RecordPhase.REMOVING:
         return Change(_fix_verb(desired), key, "its removal was interrupted")
     if found.phase is Phase.BROKEN:
@@ -243,14 +245,16 @@ def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
             return Change(Verb.KEEP, key, "present")
         case Phase.COMPLETED if recorded is not None and recorded.resume:
             return Change(Verb.START, key, "the lab is being restarted")
+        case Phase.COMPLETED if found.mark is Mark.EXITED:
+            return Change(Verb.KEEP, key, found.detail, reason=Reason.EXITED)
         case Phase.COMPLETED:
-            return Change(Verb.KEEP, key, EXITED if found.detail == EXITED else "completed")
-        case Phase.FAILED if found.detail == REPEAT_FAILED:
-            return Change(Verb.KEEP, key, REPEAT_FAILED)
+            return Change(Verb.KEEP, key, "completed")
+        case Phase.FAILED if found.mark is Mark.REPEAT_FAILED:
+            return Change(Verb.KEEP, key, Mark.REPEAT_FAILED.value)
         case Phase.STOPPED | Phase.FAILED if not desired.start:
             return Change(Verb.KEEP, key, "does not start by itself (autoStart: false)")
-        case Phase.STOPPED if found.detail.startswith(UNREACHABLE):
-            return Change(Verb.START, key, UNREACHABLE)
+        case Phase.STOPPED if found.mark is Mark.UNREACHABLE:
+            return Change(Verb.START, key, Mark.UNREACHABLE.value)
         case Phase.STOPPED:
             return Change(Verb.START, key, "it is stopped")
         case Phase.FAILED:

@@ -4,7 +4,7 @@ For a resource that is not a step, each returns False.
 """
 
 from forge.plan.resources import StepResource
-from forge.plan.values import PENDING, Desired, Observed, Phase
+from forge.plan.values import Desired, Mark, Observed, Phase
 from forge.spec.stacks import StepType
 
 
@@ -44,7 +44,7 @@ def has_passed(desired: Desired, live: Observed | None) -> bool:
     """
     if live is None or live.fingerprint != desired.fingerprint:
         return False
-    return live.phase is Phase.PRESENT or live.detail == PENDING
+    return live.phase is Phase.PRESENT or live.mark is Mark.PENDING
 
 
 def _leaves(desired: Desired) -> list[StepType]:

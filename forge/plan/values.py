@@ -5,8 +5,8 @@ diff(desired, observed, recorded) -> Change                 order(changes) -> Ac
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
-from enum import StrEnum
+from dataclasses import dataclass, field, replace
+from enum import Enum, StrEnum, auto
 from typing import cast
 
 from forge.frozen import Frozen
@@ -155,15 +155,23 @@ class Desired(Frozen):
     fields: Fields | None = field(default=None, compare=False)
 
 
-PENDING = "an earlier run left it unfinished"
-"""The `Observed.detail` of an unchanged stack step that an earlier run has marked to be run again."""
-UNREACHABLE = "its API is unreachable"
-"""The prefix of `Observed.detail` for a cluster whose nodes run, but whose API server does not respond.
+class Mark(Enum):
+    """A special state within a `Phase`, which rules act on. The value only describes it to the user."""
 
-Such a cluster counts as STOPPED.
-"""
-PAUSED = "paused"
-"""The `detail` of a STOPPED service whose processes are frozen."""
+    NONE = ""
+    PAUSED = "paused"
+    """A STOPPED service whose processes are frozen."""
+    UNREACHABLE = "its API is unreachable"
+    """A STOPPED cluster whose nodes run, but whose API server does not respond."""
+    EXITED = (
+        "exited with 0 after `up` left it running; in forge.yaml, give it `job: true` if its work is done, "
+        "or `job: false` if it must keep running"
+    )
+    """A COMPLETED service that may be a finished job, or a server that is down."""
+    REPEAT_FAILED = "succeeded earlier, and failed when it ran again"
+    """A FAILED run-once service. Only a whole `up`, or a command that names it, starts it again."""
+    PENDING = "an earlier run left it unfinished"
+    """A BROKEN step that is unchanged, but that an earlier run has marked to be run again."""
 
 
 class Phase(StrEnum):
@@ -194,7 +202,7 @@ class Observed(Frozen):
         started_at: Unix seconds.
         exit_code: The exit code of the last run.
         address: The resource's IP address on the lab network.
-        detail: A one-line explanation.
+        detail: A one-line explanation for the user. Rules read `phase` and `mark` instead.
         kept: True if the resource outlives `down`, as an `existing` cluster or a kept volume does.
         image_id: The image that a container was created from.
         volumes: Mount path -> engine volume.
@@ -242,11 +250,19 @@ class Observed(Frozen):
     start_limit_s: float = field(default=0.0, compare=False)
     has_engine_restarted: bool = field(default=False, compare=False)
     moved_captures: Mapping[str, str] = field(default_factory=dict, repr=False)
+    mark: Mark = Mark.NONE
+
+    def marked(self, mark: Mark, why: str = "") -> Observed:
+        """Return a copy in a special state, with the detail that describes it."""
+        return replace(self, mark=mark, detail=f"{mark.value}: {why}" if why else mark.value)
+
+    def broken(self, why: str) -> Observed:
+        return replace(self, phase=Phase.BROKEN, mark=Mark.NONE, detail=why)
 
     @property
     def is_active(self) -> bool:
         """Whether the resource has processes to stop: it is running, paused or about to restart."""
-        return self.phase in (Phase.RUNNING, Phase.STARTING) or self.detail == PAUSED
+        return self.phase in (Phase.RUNNING, Phase.STARTING) or self.mark is Mark.PAUSED
 
 
 class RecordPhase(StrEnum):
@@ -336,6 +352,17 @@ class Verb(StrEnum):
     KEEP = "keep"
 
 
+class Reason(Enum):
+    """The causes of a change that rules and the JSON depend on."""
+
+    OTHER = auto()
+    EDITED = auto()
+    """The resource's configuration differs from that with which it was made."""
+    REMOVED_WITH_UNDO = auto()
+    EXITED = auto()
+    """A service is kept although it may be a server that is down: see `Mark.EXITED`."""
+
+
 class Change(Frozen):
     """A planned action on one resource, such as creating or replacing it, with its cause.
 
@@ -343,6 +370,7 @@ class Change(Frozen):
     does nothing.
 
     Attributes:
+        cause: Why the change is needed, for the user. Rules read `reason` instead.
         data_loss: A phrase that describes the stored data which the action deletes.
         lost: The names of the volumes, objects or files that hold that data.
         reruns_hook: True if an unchanged Helm release is upgraded because a hook runs a rebuilt image.
@@ -369,6 +397,7 @@ class Change(Frozen):
     needs_consent: bool = field(default=False, compare=False)
     edits: tuple[FieldEdit, ...] = field(default=(), compare=False)
     are_edits_unknown: bool = field(default=False, compare=False)
+    reason: Reason = field(default=Reason.OTHER, compare=False)
 
 
 class Action(Frozen):

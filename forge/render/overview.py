@@ -15,7 +15,7 @@ from forge.plan.network.balanced_services import BalancedService
 from forge.plan.readiness.states import Cause, State
 from forge.plan.reports.status import NOT_CREATED, Health, LabStatus, ResourceStatus, WorkloadStatus
 from forge.plan.resources import ClusterResource, Driver, ServiceResource
-from forge.plan.values import PAUSED, UNREACHABLE, Phase
+from forge.plan.values import Mark, Phase
 from forge.render.status import note_lines, problems_of, table
 from forge.render.style import Style
 
@@ -186,7 +186,7 @@ def _state(resource: ResourceStatus) -> str:
         return resource.unfinished
     if live is None:
         return "not created" if resource.recorded is None else "missing"
-    if live.phase is Phase.STOPPED and live.detail.startswith(UNREACHABLE) and not resource.ok:
+    if live.phase is Phase.STOPPED and live.mark is Mark.UNREACHABLE and not resource.ok:
         return "not answering"
     if live.phase is Phase.FAILED and live.exit_code is not None:
         return f"failed: exited with {live.exit_code}"
@@ -194,8 +194,8 @@ def _state(resource: ResourceStatus) -> str:
         return resource.health.value
     if live.phase is Phase.PRESENT or resource.key.traits.in_sequence:
         return "out of date"
-    if live.detail == PAUSED:
-        return PAUSED
+    if live.mark is Mark.PAUSED:
+        return Mark.PAUSED.value
     return "restarting" if live.phase is Phase.STARTING else live.phase.value
 
 

@@ -5,9 +5,8 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from forge.plan.diff import DIFFERS
-from forge.plan.readiness.lifetimes import EXITED
 from forge.plan.reports.text import need_text
-from forge.plan.values import Change, Desired, Plan, Verb
+from forge.plan.values import Change, Desired, Plan, Reason, Verb
 from forge.render.style import Style
 from forge.spec.redaction.values import MASK
 
@@ -74,7 +73,7 @@ def counts(plan: Plan) -> str:
     verbs = [action.change.verb for action in plan.actions]
     if not verbs and not plan.kept:
         return "Nothing to do."
-    exited = [str(change.key) for change in plan.kept if change.cause == EXITED]
+    exited = [str(change.key) for change in plan.kept if change.reason is Reason.EXITED]
     if not verbs and exited:
         return f"Nothing to apply. No longer running: {', '.join(exited)}."
     if not verbs:
@@ -146,7 +145,7 @@ def _edit_lines(change: Change) -> Iterator[str]:
 
 
 def _is_forced(change: Change) -> bool:
-    return change.verb is Verb.REPLACE and change.cause.startswith(DIFFERS)
+    return change.verb is Verb.REPLACE and change.reason is Reason.EDITED
 
 
 def _edits_json(change: Change) -> list[dict[str, Any]] | None:

@@ -4,9 +4,8 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
-from forge.plan.readiness.lifetimes import EXITED
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus
-from forge.plan.values import Observed, Phase
+from forge.plan.values import Mark, Observed, Phase
 from forge.render.faults import ending, fault_json
 from forge.render.style import Style, seconds
 
@@ -95,8 +94,8 @@ def note_lines(status: LabStatus, problems: Sequence[str], now: float, style: St
         for fault in status.faults
     ]
     for row in status.rows:
-        if row.ok and row.live is not None and row.live.detail == EXITED:
-            drift.append(f"{style.paint('?', 'yellow')} {row.key}: {EXITED}")
+        if row.ok and row.live is not None and row.live.mark is Mark.EXITED:
+            drift.append(f"{style.paint('?', 'yellow')} {row.key}: {Mark.EXITED.value}")
     for name, why in status.lapsed:
         drift.append(f"{style.paint('!', 'red')} {name}: the fault has lost its effect, because {why}")
     if status.attached_to and not status.rows:

@@ -21,7 +21,7 @@ from forge.plan.interfaces.resource_kind import (
 from forge.plan.objects import CommandEdit
 from forge.plan.resources import Driver, StepResource
 from forge.plan.step_traits import has_passed, runs_a_command
-from forge.plan.values import PENDING, Change, Desired, Key, Observed, Phase, Recorded, Verb
+from forge.plan.values import Change, Desired, Key, Mark, Observed, Phase, Recorded, Verb
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import is_skipped
 from forge.spec.stacks import ForEachStep, Step
@@ -215,7 +215,7 @@ def _untouched_check(
     stack = key.name.rpartition("/")[0]
     changed_stacks: set[str] = context.cache.setdefault(_CHANGED_STACKS, set())
     is_same = observed is not None and observed.fingerprint == desired.fingerprint
-    is_finished = observed is not None and (observed.phase is Phase.PRESENT or observed.detail == PENDING)
+    is_finished = observed is not None and (observed.phase is Phase.PRESENT or observed.mark is Mark.PENDING)
     if change.verb is not Verb.UPDATE or change.reruns_hook or not (is_same and is_finished):
         changed_stacks.add(stack)
 

@@ -14,7 +14,7 @@ from forge.errors import Unhealthy
 from forge.notes import WarningNote
 from forge.plan.attachment import Attachment
 from forge.plan.readiness.crashes import repeats_after_success
-from forge.plan.values import PAUSED, Phase
+from forge.plan.values import Mark, Phase
 from forge.render.status import problems_of
 
 _ENDED = (Phase.FAILED, Phase.STOPPED, Phase.BROKEN)
@@ -45,7 +45,7 @@ def require_working(lab: LocatedLab, note: Callable[[str], None], *, allows_peri
             broken = [row for row in broken if not (row.live and repeats_after_success(row.live))]
         if not broken:
             return
-        paused = [row.key.name for row in broken if row.live and row.live.detail == PAUSED]
+        paused = [row.key.name for row in broken if row.live and row.live.mark is Mark.PAUSED]
         ended = [row.key.name for row in broken if row.live and row.live.phase in _ENDED]
         if paused or ended or time.monotonic() > deadline:
             why = "\n".join(f"{row.key}: {'; '.join(problems_of(row))}" for row in broken)

@@ -16,8 +16,7 @@ from forge.frozen import Frozen
 from forge.plan.faults.records import POD, FaultMode, FaultTarget, TargetType
 from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.objects import ObjectRef
-from forge.plan.readiness.lifetimes import EXITED
-from forge.plan.values import Key, Phase, Recorded, RecordPhase
+from forge.plan.values import Key, Mark, Phase, Recorded, RecordPhase
 from forge.spec.model import EnvironmentSpec
 from forge.stack.pods.pod_containers import SYSTEM_NAMESPACES
 from forge.state.model import State
@@ -285,8 +284,12 @@ def _service(found: LabObservations, key: Key) -> Verdict:
     live = service.live
     if service.probe is not None and not service.probe.ok:
         return ItemHealth.FAILING, "unhealthy", service.probe.detail
-    if live.detail == EXITED:
-        return ItemHealth.FAILING if service.why_down else ItemHealth.UNKNOWN, "exited with 0", EXITED
+    if live.mark is Mark.EXITED:
+        return (
+            ItemHealth.FAILING if service.why_down else ItemHealth.UNKNOWN,
+            "exited with 0",
+            Mark.EXITED.value,
+        )
     if not service.why_down:
         return (
             ItemHealth.HEALTHY if service.is_judged else ItemHealth.UNKNOWN,

@@ -10,11 +10,11 @@ from forge.app.observed import ObservedState
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.restart_steps import restart_steps
 from forge.errors import UsageError
-from forge.plan.diff import RUNS_UNDO, diff
+from forge.plan.diff import diff
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.restarts.planning import RestartTrigger
 from forge.plan.step_traits import runs_a_command
-from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
+from forge.plan.values import Change, Desired, Key, Observed, Phase, Reason, Verb
 from forge.stack.changes.losses import declared_outputs
 from forge.stack.changes.overlaps import StepOverlaps
 from forge.stack.changes.step_drift import steps_of
@@ -70,8 +70,10 @@ def plan_changes(
     for change in changes:
         if change.key in replaced:
             final.append(Change(Verb.REPLACE, change.key, _REQUESTED))
-        elif change.cause.endswith(RUNS_UNDO) and _keeps_its_undo(change.key, changes, desired, live):
-            final.append(replace(change, cause=_MOVED))
+        elif change.reason is Reason.REMOVED_WITH_UNDO and _keeps_its_undo(
+            change.key, changes, desired, live
+        ):
+            final.append(replace(change, cause=_MOVED, reason=Reason.OTHER))
         elif change.key in hooked:
             cause = f"{change.cause}; upgrades, because a hook runs the image"
             final.append(replace(change, cause=cause, reruns_hook=True))
@@ -141,7 +143,7 @@ def _as_broken(observed: Mapping[Key, Observed], causes: Mapping[Key, str]) -> d
     """Return the observations with the resources in *causes* marked broken, so that the diff redoes them."""
     result = dict(observed)
     for key in causes.keys() & observed.keys():
-        result[key] = replace(observed[key], phase=Phase.BROKEN, detail=causes[key])
+        result[key] = observed[key].broken(causes[key])
     return result
 
 

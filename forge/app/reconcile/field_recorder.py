@@ -6,11 +6,10 @@ from dataclasses import replace
 from typing import Any
 
 from forge.plan.applied_fields import edits, hidden
-from forge.plan.diff import DIFFERS
 from forge.plan.fingerprint import has_other_key
 from forge.plan.reports.object_diff import contains_secret
 from forge.plan.resources import BalancerResource, ClusterResource, Driver, NetworkResource, ServiceResource
-from forge.plan.values import Change, Desired, Key, Recorded, Verb
+from forge.plan.values import Change, Desired, Key, Reason, Recorded, Verb
 from forge.spec.fields import SpecModel
 from forge.spec.load import Loaded
 from forge.spec.model import Environment
@@ -125,7 +124,7 @@ def with_edits(
         if after is None or change.verb not in (Verb.UPDATE, Verb.REPLACE):
             explained.append(change)
         elif record is None or record.fields is None or has_other_key(record, key):
-            explained.append(replace(change, are_edits_unknown=change.cause.startswith(DIFFERS)))
+            explained.append(replace(change, are_edits_unknown=change.reason is Reason.EDITED))
         else:
             explained.append(replace(change, edits=edits(record.fields, after, key)))
     return tuple(explained)

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from forge.plan.diff import diff
 from forge.plan.resources import StepResource
-from forge.plan.values import UNREACHABLE, Desired, Key, Need, Observed, Owner, Phase, Recorded, Verb
+from forge.plan.values import Desired, Key, Mark, Need, Observed, Owner, Phase, Recorded, Verb
 
 
 def with_resumed(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded]) -> dict[Key, Desired]:
@@ -65,7 +65,7 @@ def without_reruns(
         if not key.traits.is_cluster or live.phase is not Phase.STOPPED or key not in recorded:
             continue
         # If only the API is down, a step may be what brings it back.
-        if recorded[key].resume or not live.detail.startswith(UNREACHABLE):
+        if recorded[key].resume or live.mark is not Mark.UNREACHABLE:
             resumed[key] = replace(live, phase=Phase.RUNNING)
     if not resumed:
         return desired

@@ -14,11 +14,11 @@ from forge.app.reconcile.repeats import RepeatTarget
 from forge.errors import ForgeError
 from forge.notes import WarningNote
 from forge.plan.network.listeners import port_warnings, working_ports
-from forge.plan.readiness.lifetimes import EXITED, IF_ONCE, REPEAT_FAILED, left_out
+from forge.plan.readiness.lifetimes import IF_ONCE, left_out
 from forge.plan.readiness.patience import PATIENCE_S, SHORT_PATIENCE_S, Expectation
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Condition, Desired, Key, Need, Observed, Phase, Recorded, Verb
+from forge.plan.values import Condition, Desired, Key, Mark, Need, Observed, Phase, Recorded, Verb
 from forge.spec.lifetime import Lifetime
 from forge.threads import parallel_map
 
@@ -145,8 +145,8 @@ class ServiceWaits:
             if not isinstance(desired.resource, ServiceResource):
                 continue
             before = self._prepared.observed.get(key)
-            if before is not None and before.detail == EXITED and not self._has_started(key):
-                not_ready[str(key)] = EXITED
+            if before is not None and before.mark is Mark.EXITED and not self._has_started(key):
+                not_ready[str(key)] = Mark.EXITED.value
             if not self._prepared.partial:
                 self._host.offer_ports(key)
             listeners = self._host.listeners(key) if key not in self._faulted else None
@@ -250,7 +250,11 @@ class ServiceWaits:
 
         has_failed = live.phase is Phase.FAILED or (live.is_active and live.restarts > 0)
         if key in self._prepared.repeats and has_failed and not has_listened:
-            note(WarningNote(f"{key} {REPEAT_FAILED}; see `praxis-forge service logs {key.name}`; {IF_ONCE}"))
+            note(
+                WarningNote(
+                    f"{key} {Mark.REPEAT_FAILED.value}; see `praxis-forge service logs {key.name}`; {IF_ONCE}"
+                )
+            )
             return replace(record, left_as=earlier.left_as, is_repeat=True)
         if live.is_active and service.auto_start:
             return replace(record, left_as=Phase.RUNNING, is_repeat=False)

@@ -17,7 +17,7 @@ from forge.errors import ForgeError
 from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.values import PAUSED, Condition, Key, Phase
+from forge.plan.values import Condition, Key, Mark, Phase
 from forge.state.model import Suspension
 from forge.threads import all_at_once, meanwhile
 
@@ -106,9 +106,9 @@ def thaw(journal: Journal, factories: RuntimeFactories) -> Thawed | None:
         live = host.inspect_service(key, state.resources[key].name) if key in state.resources else None
         if live is None or live.owner != state.owner:
             return False
-        if live.detail == PAUSED:
+        if live.mark is Mark.PAUSED:
             host.resume_service(live)
-        return live.detail == PAUSED or live.phase is Phase.RUNNING
+        return live.mark is Mark.PAUSED or live.phase is Phase.RUNNING
 
     runs = _on_each(suspension.frozen, thaw_one)
     journal.set_suspension(None)

@@ -28,7 +28,7 @@ from forge.host.baselines import Baseline, Baselines
 from forge.host.file_lists import Scope, changed_at
 from forge.plan.restarts.source_files import is_numbered
 from forge.plan.services.volumes import image_volume_key
-from forge.plan.values import PAUSED, Change, Key, Observed, Phase, Verb
+from forge.plan.values import Change, Key, Mark, Observed, Phase, Verb
 from forge.spec.lifetime import Lifetime
 from forge.spec.services import Service
 
@@ -195,5 +195,5 @@ def _volumes_of(service: Service, live: Observed) -> set[Key]:
 
 def _may_start(change: Change, observed: Observed | None) -> bool:
     if change.verb is Verb.START:
-        return observed is None or not (observed.phase is Phase.RUNNING or observed.detail == PAUSED)
+        return observed is None or not (observed.phase is Phase.RUNNING or observed.mark is Mark.PAUSED)
     return change.verb in (Verb.CREATE, Verb.REPLACE, Verb.UPDATE)

@@ -25,12 +25,12 @@ from forge.app.restarts.service_code import (
 )
 from forge.host.baselines import Baselines, Run
 from forge.host.file_lists import Scope, changed_at
-from forge.plan.readiness.lifetimes import EXITED, has_succeeded
+from forge.plan.readiness.lifetimes import has_succeeded
 from forge.plan.resources import BuildRecipe
 from forge.plan.restarts.command_files import FileRole, command_files, is_named_in
 from forge.plan.restarts.planning import JobRepeats
 from forge.plan.restarts.source_files import is_migration, is_worth_reading, may_be_code
-from forge.plan.values import Desired, Key, Observed, Phase
+from forge.plan.values import Desired, Key, Mark, Observed, Phase
 from forge.spec.lifetime import Lifetime
 from forge.spec.model import EnvironmentSpec
 from forge.spec.services import Service
@@ -65,7 +65,7 @@ class Jobs:
             return None
         lifetime = self.desired[key].lifetime
         if live is not None:
-            is_done = has_succeeded(live) and not (live.detail == EXITED and record.has_listened)
+            is_done = has_succeeded(live) and not (live.mark is Mark.EXITED and record.has_listened)
             return Run(key.name, live.started_at or record.at, live.ended_at or 0.0) if is_done else None
         # `docker container prune` removes finished containers.
         if record.left_as is Phase.COMPLETED or (lifetime is Lifetime.JOB and record.ready):

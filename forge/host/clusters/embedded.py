@@ -38,7 +38,7 @@ from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.network.allocate import BlockLayout, block_layout
 from forge.plan.resources import ClusterResource
-from forge.plan.values import UNREACHABLE, Key, Observed, Owner, Phase
+from forge.plan.values import Key, Mark, Observed, Owner, Phase
 from forge.threads import parallel_map
 
 PORT = 6443
@@ -342,7 +342,7 @@ def _observe_one(target: ClusterTarget, status: ProcessStatus | None) -> Observe
     try:
         found = _read_marker(ClusterApi(kubeconfig.read(target.folder.kubeconfig)), status)
     except (ApiUnreachable, WrongCluster, kubeconfig.InvalidKubeconfig) as error:
-        return target.as_stopped(metadata.owner, f"{UNREACHABLE}: {error}")
+        return target.as_stopped(metadata.owner, "").marked(Mark.UNREACHABLE, str(error))
     if found is None:
         detail = "its ConfigMap forge-owner is missing"
         return replace(target.observation(metadata.owner, Phase.RUNNING, detail), pid=status.pid)

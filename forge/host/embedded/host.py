@@ -54,7 +54,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.network.listeners import Listener
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ProbeType, ServiceResource
 from forge.plan.services.one_offs import KIND as ONE_OFF
-from forge.plan.values import PAUSED, Key, Observed, Owner, Phase
+from forge.plan.values import Key, Mark, Observed, Owner, Phase
 from forge.probes.exemption import mark_as_lab
 from forge.probes.result import ProbeResult
 
@@ -297,7 +297,7 @@ class EmbeddedHost:
 
     def _resume(self, observed: Observed) -> None:
         """Resume a service if it is paused, because a paused process cannot handle SIGTERM."""
-        if observed.detail == PAUSED and (status := self._client.status(observed.key.name)) is not None:
+        if observed.mark is Mark.PAUSED and (status := self._client.status(observed.key.name)) is not None:
             sessions.resume(status)
 
     def remove_service(
@@ -522,7 +522,7 @@ def _observe_service(status: ProcessStatus) -> Observed:
     found = processes.observe_service(status)
     if not sessions.is_paused(status):
         return found
-    return replace(found, phase=Phase.STOPPED, detail=PAUSED, unpaused=sessions.count_running(status))
+    return replace(found, phase=Phase.STOPPED, unpaused=sessions.count_running(status)).marked(Mark.PAUSED)
 
 
 def _image(key: Key, name: str) -> Observed:

@@ -16,7 +16,7 @@ from dataclasses import replace
 
 from forge.host.engine.labels import RESTART_POLICY, SPEC_HASH, key_of, owner_of
 from forge.host.engine.models import ContainerExit, ContainerInfo, NetworkInfo
-from forge.plan.values import PAUSED, EndedRun, Key, Observed, Owner, Phase
+from forge.plan.values import EndedRun, Key, Mark, Observed, Owner, Phase
 
 _DEFAULT_BRIDGE = "bridge"
 """Docker's default network. Docker creates it again at every start, and attaches containers to it by name."""
@@ -55,6 +55,7 @@ def observe_service(
         exit_code=container.state.exit_code if has_exited and last_exit is None else last_exit,
         address=container.address,
         detail=detail,
+        mark=Mark.PAUSED if container.status == "paused" else Mark.NONE,
         image_id=container.image_id,
         volumes=container.volumes,
         tmpfs=container.tmpfs,
@@ -131,7 +132,7 @@ def _phase(container: ContainerInfo, networks: Collection[NetworkInfo] | None) -
         case "running":
             return Phase.RUNNING, ""
         case "paused":
-            return Phase.STOPPED, PAUSED
+            return Phase.STOPPED, Mark.PAUSED.value
         case "restarting":
             return Phase.STARTING, "waiting to restart"
         case "exited":

@@ -238,7 +238,7 @@ class Host(Protocol):
         ...
 
     def pause_service(self, observed: Observed) -> None:
-        """Freeze a running service. It is then observed as STOPPED, with the detail PAUSED."""
+        """Freeze a running service. It is then observed as STOPPED, with the mark PAUSED."""
         ...
 
     def remove_service(

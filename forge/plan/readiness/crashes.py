@@ -3,9 +3,8 @@
 from collections.abc import Mapping
 
 from forge.frozen import Frozen
-from forge.plan.readiness.lifetimes import EXITED, REPEAT_FAILED
 from forge.plan.readiness.states import Program, judge, service_state
-from forge.plan.values import Observed, Phase
+from forge.plan.values import Mark, Observed, Phase
 
 
 class ServiceRun(Frozen):
@@ -29,7 +28,7 @@ class ServiceRun(Frozen):
         """
         if self.is_held or self.has_full_disk or self.live.phase is Phase.STOPPED:
             return False
-        if self.live.detail == REPEAT_FAILED:
+        if self.live.mark is Mark.REPEAT_FAILED:
             return False
         return judge(Program([service_state(self.live)])).is_down
 
@@ -44,7 +43,7 @@ def unexplained_exits(before: Mapping[str, ServiceRun], after: Mapping[str, Serv
     """Return the services that exited with 0 between two moments, and may or may not be jobs."""
     names = []
     for name, run in after.items():
-        if run.live.detail == EXITED and name in before and before[name].live.detail != EXITED:
+        if run.live.mark is Mark.EXITED and name in before and before[name].live.mark is not Mark.EXITED:
             names.append(name)
     return names
 

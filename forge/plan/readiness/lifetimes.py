@@ -15,19 +15,9 @@ from dataclasses import replace
 from forge.notes import WarningNote
 from forge.plan.data_safety.losses import list_files
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Desired, Key, Observed, Phase, Recorded, RecordPhase, Verb
+from forge.plan.values import Desired, Key, Mark, Observed, Phase, Recorded, RecordPhase, Verb
 from forge.spec.lifetime import Lifetime
 
-EXITED = (
-    "exited with 0 after `up` left it running; in forge.yaml, give it `job: true` if its work is done, "
-    "or `job: false` if it must keep running"
-)
-"""The `detail` of a COMPLETED service that may be a finished job, or a server that is down."""
-REPEAT_FAILED = "succeeded earlier, and failed when it ran again"
-"""The `detail` of a FAILED run-once service that had succeeded before.
-
-Only an `up` of the whole lab, or a command that names the service, starts it again.
-"""
 IF_ONCE = "if it must run only once, as `createdb` must, give it `job: true` in forge.yaml"
 IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
 
@@ -35,12 +25,12 @@ IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
 def with_exit_judged(live: Observed, lifetime: Lifetime, record: Recorded | None) -> Observed:
     """Reinterpret a service's exit according to whether it is a server or a job.
 
-    A server that exited with 0 becomes FAILED. A service that may be either gets the detail EXITED, or is
+    A server that exited with 0 becomes FAILED. A service that may be either gets the mark EXITED, or is
     STOPPED if Docker has restarted since. A one-off that had succeeded before, and has now failed, gets
-    the detail REPEAT_FAILED.
+    the mark REPEAT_FAILED.
     """
     if live.phase is Phase.FAILED and record is not None and record.is_repeat:
-        return live if lifetime is Lifetime.SERVER else replace(live, detail=REPEAT_FAILED)
+        return live if lifetime is Lifetime.SERVER else live.marked(Mark.REPEAT_FAILED)
     if live.phase is not Phase.COMPLETED:
         return live
     left_as = record.left_as if record is not None else None
@@ -49,15 +39,13 @@ def with_exit_judged(live: Observed, lifetime: Lifetime, record: Recorded | None
         return replace(live, phase=Phase.FAILED)
     if lifetime is Lifetime.UNKNOWN and left_as is Phase.RUNNING:
         # Docker stops its containers when it shuts down, and many servers then exit with 0.
-        return (
-            replace(live, phase=Phase.STOPPED) if live.has_engine_restarted else replace(live, detail=EXITED)
-        )
+        return replace(live, phase=Phase.STOPPED) if live.has_engine_restarted else live.marked(Mark.EXITED)
     return live
 
 
 def has_succeeded(live: Observed) -> bool:
     """Return True if a service exited with 0, or failed only when repeating a run that had succeeded."""
-    return live.phase is Phase.COMPLETED or live.detail == REPEAT_FAILED
+    return live.phase is Phase.COMPLETED or live.mark is Mark.REPEAT_FAILED
 
 
 def starts_again(desired: Desired) -> bool:
@@ -94,9 +82,9 @@ def with_due_services(
     for key, live in observed.items():
         if not has_succeeded(live) or key not in desired:
             continue
-        may_be_needed = live.detail == EXITED and (bool(named) or recorded[key].has_listened)
+        may_be_needed = live.mark is Mark.EXITED and (bool(named) or recorded[key].has_listened)
         if key in named or (starts_again(desired[key]) and (is_whole_up or may_be_needed)):
-            marked[key] = replace(live, phase=Phase.FAILED, detail="")
+            marked[key] = replace(live, phase=Phase.FAILED).marked(Mark.NONE)
     return marked
 
 

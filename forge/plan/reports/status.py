@@ -11,10 +11,10 @@ from forge.plan.faults.records import Fault
 from forge.plan.images.build_inputs import changed_inputs_text
 from forge.plan.network.balanced_services import BalancedService
 from forge.plan.objects import ObjectRef
-from forge.plan.readiness.lifetimes import EXITED, IF_A_JOB, IF_ONCE, REPEAT_FAILED, starts_again
+from forge.plan.readiness.lifetimes import IF_A_JOB, IF_ONCE, starts_again
 from forge.plan.readiness.states import Cause, Program, Verdict, are_judged, judge, service_state
 from forge.plan.resources import StepResource
-from forge.plan.values import UNREACHABLE, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
+from forge.plan.values import Desired, Key, Mark, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.probes.result import ProbeResult
 from forge.spec.lifetime import Lifetime
 
@@ -250,13 +250,13 @@ def why_down(live: Observed, desired: Desired | None, recorded: Recorded | None)
     if live.phase is Phase.STOPPED:
         if recorded and recorded.stopped:
             return ""
-        return live.detail if live.detail.startswith(UNREACHABLE) else "stopped outside Forge"
-    if live.detail == EXITED and desired is not None and starts_again(desired):
-        return EXITED
+        return live.detail if live.mark is Mark.UNREACHABLE else "stopped outside Forge"
+    if live.mark is Mark.EXITED and desired is not None and starts_again(desired):
+        return Mark.EXITED.value
     if live.phase not in (Phase.FAILED, Phase.BROKEN, Phase.STARTING):
         return ""
     reason = judge(Program([service_state(live)])).reason
-    if live.detail == REPEAT_FAILED:
+    if live.mark is Mark.REPEAT_FAILED:
         is_declared_job = desired is not None and desired.lifetime is Lifetime.JOB
         return "" if is_declared_job else f"{reason} when it ran again; {IF_ONCE}"
     if live.exit_code == 0 and desired is not None and desired.lifetime is Lifetime.SERVER_OR_SETUP:

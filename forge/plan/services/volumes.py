@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from forge.frozen import Frozen
 from forge.plan.resources import DiskResource
-from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
+from forge.plan.values import Desired, Key, Observed, Owner, Recorded
 
 if TYPE_CHECKING:
     from forge.plan.interfaces.resource_kind import PlanContext
@@ -102,7 +102,7 @@ def with_retention(
     if is_claimed and has_our_name:
         live = replace(live, owner=owner)
     if desired is not None and is_resized(live, desired):
-        live = replace(live, phase=Phase.BROKEN, detail="its size differs from forge.yaml")
+        live = live.broken("its size differs from forge.yaml")
     return replace(live, fingerprint=recorded_setting, kept=recorded_setting != Kept.UNTIL_DOWN)
 
 

@@ -10,10 +10,21 @@ from hypothesis import strategies as st
 from forge.errors import NotOurs, UsageError
 from forge.plan.diff import diff, removal
 from forge.plan.order import order
-from forge.plan.readiness.lifetimes import EXITED
 from forge.plan.restarts.planning import RestartTrigger
 from forge.plan.services.volumes import CACHE_VOLUMES, volume_location
-from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, RecordPhase, Verb
+from forge.plan.values import (
+    Change,
+    Desired,
+    Key,
+    Mark,
+    Observed,
+    Owner,
+    Phase,
+    Plan,
+    Recorded,
+    RecordPhase,
+    Verb,
+)
 from tests.forge.kit.plans import ME, NET, OTHER, live, network, plan_text, record, service, svc
 
 WEB = service("web")
@@ -245,13 +256,13 @@ def test_the_network_key_is_the_one_services_wait_for() -> None:
     ("resume", "detail", "verb", "cause"),
     [
         (False, "", Verb.KEEP, "completed"),
-        (False, EXITED, Verb.KEEP, EXITED),
+        (False, Mark.EXITED.value, Verb.KEEP, Mark.EXITED.value),
         (True, "", Verb.START, "the lab is being restarted"),
     ],
 )
 def test_a_completed_service_runs_again_only_with_its_lab(resume, detail, verb, cause):
     job = replace(WEB, needs=())
-    found = replace(live(job), phase=Phase.COMPLETED, detail=detail)
+    found = replace(live(job), phase=Phase.COMPLETED).marked(Mark(detail))
     (change,) = diff(ME, [job], {job.key: found}, {job.key: replace(record(job), resume=resume)})
     assert (change.verb, change.cause) == (verb, cause)
 

@@ -14,7 +14,7 @@ from forge.plan.reports.status import (
     why_down,
     with_unfinished_run,
 )
-from forge.plan.values import UNREACHABLE, Key, Observed, Phase, Recorded, RecordPhase
+from forge.plan.values import Key, Mark, Observed, Phase, Recorded, RecordPhase
 from forge.render.overview import overview_lines
 from forge.render.style import Style
 
@@ -100,14 +100,19 @@ def test_a_step_that_has_not_succeeded(began_at, outcome, is_locked, state):
 
 
 @pytest.mark.parametrize(
-    ("detail", "state", "why"),
+    ("mark", "detail", "state", "why"),
     [
-        (f"{UNREACHABLE}: timed out", "not answering", f"{UNREACHABLE}: timed out"),
-        ("node west is exited", "stopped", "stopped outside Forge"),
+        (
+            Mark.UNREACHABLE,
+            f"{Mark.UNREACHABLE.value}: timed out",
+            "not answering",
+            f"{Mark.UNREACHABLE.value}: timed out",
+        ),
+        (Mark.NONE, "node west is exited", "stopped", "stopped outside Forge"),
     ],
 )
-def test_a_silent_api_server_is_not_a_stopped_cluster(detail, state, why):
+def test_a_silent_api_server_is_not_a_stopped_cluster(mark, detail, state, why):
     cluster = row("cluster/west", Phase.STOPPED)
-    live = replace(cluster.live, detail=detail)
+    live = replace(cluster.live, detail=detail, mark=mark)
     lines = shown(replace(cluster, live=live, drift=(why_down(live, None, None),)))
     assert (lines[4], lines[-1]) == (f"cluster/west  {state}", f"! cluster/west: {why}")

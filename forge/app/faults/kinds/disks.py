@@ -18,7 +18,7 @@ from forge.plan.data_safety.deletion_policy import POWER_LOSS, DeletionPolicy
 from forge.plan.faults.records import Fault, FaultMode, TargetType
 from forge.plan.runtimes import traits_of
 from forge.plan.services.volumes import is_named_volume
-from forge.plan.values import PAUSED, Key, Observed, Phase
+from forge.plan.values import Key, Mark, Observed, Phase
 from forge.threads import parallel_map
 
 _NEEDS_A_DISK = "give the volume a `size`, and run on Docker or as root"
@@ -287,7 +287,7 @@ def _require_every_user(
     A volume cannot lose power under a process that keeps running.
     """
     for key, other in observed.items():
-        is_alive = other.phase in (Phase.RUNNING, Phase.STARTING) or other.detail == PAUSED
+        is_alive = other.phase in (Phase.RUNNING, Phase.STARTING) or other.mark is Mark.PAUSED
         if key.kind != "service" or other in services or not is_alive:
             continue
         mounted = context.host.disks.mounted_by(other)

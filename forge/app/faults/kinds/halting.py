@@ -25,7 +25,7 @@ from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import Driver
 from forge.plan.shutdown import report_forced_end
-from forge.plan.values import PAUSED, Key, Observed, Phase
+from forge.plan.values import Key, Mark, Observed, Phase
 from forge.stack.objects.drift import observe_objects
 
 
@@ -76,7 +76,7 @@ class HaltingFault(FaultKind):
             raise not_running(str(key), "it does not exist")
         # Between two attempts of its restart policy, a service can be kept down, but not frozen.
         runs = service.phase is Phase.RUNNING or (self.ends_processes and service.phase is Phase.STARTING)
-        is_repeat = context.has_fault(str(key)) and (self.ends_processes or service.detail == PAUSED)
+        is_repeat = context.has_fault(str(key)) and (self.ends_processes or service.mark is Mark.PAUSED)
         if not runs and not is_repeat:
             raise not_running(str(key), f"it is {service.phase}")
 

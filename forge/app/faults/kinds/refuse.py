@@ -19,7 +19,7 @@ from forge.plan.faults.links import refusal_of, topology
 from forge.plan.faults.pod_refusal import would_drop_resets
 from forge.plan.faults.records import HOST, Direction, Fault, FaultMode, TargetType, Traffic
 from forge.plan.impairment import CLEAR
-from forge.plan.values import PAUSED, Key, Phase
+from forge.plan.values import Key, Mark, Phase
 
 _ACCEPT_S = 3.0
 """Seconds for a server to accept the connections in its listen backlog. Only then can they be reset."""
@@ -75,7 +75,7 @@ class Refuse(FaultKind):
                 ends.add(Key("service", service.name))
         fault = network_fault(self.mode, traffic, sorted(ends), now())
         live = context.host.inspect_service(target, context.state.resources[target].name)
-        if live is None or (live.phase is not Phase.RUNNING and live.detail != PAUSED):
+        if live is None or (live.phase is not Phase.RUNNING and live.mark is not Mark.PAUSED):
             raise not_running(str(target), "it is not running")
         wanted = topology(context.state.resources, context.state.faults)
         for warning in context.adapters.links.prepare_refusal(wanted, refusal_of(fault)):

@@ -14,7 +14,7 @@ from forge.host.clusters.kind import faulted_nodes, nodes
 from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube import kubeconfig
-from forge.plan.values import UNREACHABLE, Observed, Owner, Phase
+from forge.plan.values import Mark, Observed, Owner, Phase
 
 _MARKER_TIMEOUT_S = 10.0  # a busy API server must not look stopped; a stopped one refuses at once
 
@@ -45,7 +45,7 @@ class KindObserver(Frozen):
         try:
             found = self._marker(ClusterApi(config.with_server(nodes.server(self.present) or config.server)))
         except ApiUnreachable as error:
-            return self._as_stopped(f"{UNREACHABLE}: {error}")
+            return self._as_stopped("").marked(Mark.UNREACHABLE, str(error))
         except WrongCluster as error:
             return self.target.observation(self._network_owner(), Phase.RUNNING, str(error))
         observed = self._from_marker(found)

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from forge.plan.readiness.lifetimes import EXITED, IF_A_JOB
+from forge.plan.readiness.lifetimes import IF_A_JOB
 from forge.plan.reports.status import resource_status, why_down
-from forge.plan.values import Key, Phase
+from forge.plan.values import Key, Mark, Phase
 from forge.spec.lifetime import Lifetime
 from tests.forge.kit.plans import ME, OTHER, live, record, service
 
@@ -36,8 +36,8 @@ def drift(desired, recorded, observed, **options):
         (WEB, record(WEB), live(WEB, owner=OTHER), TAKEN),
         (WEB, record(WEB), live(WEB, Phase.STOPPED), "stopped outside Forge"),
         (WEB, replace(record(WEB), stopped=True), live(WEB, Phase.STOPPED), ""),
-        (WEB, record(WEB), live(WEB, detail=EXITED), ""),
-        (OF_COMPOSE, record(WEB), live(WEB, detail=EXITED), EXITED),
+        (WEB, record(WEB), live(WEB, detail=Mark.EXITED.value, mark=Mark.EXITED), ""),
+        (OF_COMPOSE, record(WEB), live(WEB, detail=Mark.EXITED.value, mark=Mark.EXITED), Mark.EXITED.value),
         (OF_COMPOSE, record(WEB), live(WEB), ""),
         (None, record(WEB), live(WEB), "no longer in forge.yaml"),
         (None, record(WEB), None, ""),

@@ -6,7 +6,7 @@ from itertools import pairwise
 import pytest
 
 from forge.plan.readiness.exits import exits
-from forge.plan.values import PAUSED, Key, Observed, Phase
+from forge.plan.values import Key, Mark, Observed, Phase
 
 RUNNING = Observed(Key("service", "a"), None, None, Phase.RUNNING, id="1", started_at=1.0)
 FAILED = replace(RUNNING, phase=Phase.FAILED, exit_code=3)
@@ -26,7 +26,11 @@ RESTARTED = replace(RUNNING, restarts=1, exit_code=3, started_at=2.0)
             [RUNNING, WAITING, RESTARTED], ["exited with 3, and will be restarted"], id="a slow restart"
         ),
         pytest.param([FAILED, replace(FAILED, started_at=2.0)], ["exited with 3"], id="an unseen second run"),
-        pytest.param([RUNNING, replace(RUNNING, phase=Phase.STOPPED, detail=PAUSED)], [], id="a pause"),
+        pytest.param(
+            [RUNNING, replace(RUNNING, phase=Phase.STOPPED, detail=Mark.PAUSED.value, mark=Mark.PAUSED)],
+            [],
+            id="a pause",
+        ),
         pytest.param([RUNNING, replace(RUNNING, id="2")], [], id="a replacement"),
     ],
 )
