@@ -34,11 +34,11 @@ def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> Bala
     Forge installs none in an existing cluster, in one without an address pool, with `type: none`, or in a
     KIND cluster when `network.loadBalancer` is not set.
     """
-    pool = context.allocation.pools.get(cluster.name)
+    ranges = context.allocation.pools.get(cluster.name)
     balancer = spec.spec.network.load_balancer if spec.spec.network is not None else None
-    if pool is None or cluster.driver == "existing" or (balancer is not None and balancer.type == "none"):
+    if not ranges or cluster.driver == "existing" or (balancer is not None and balancer.type == "none"):
         return None
-    more = context.allocation.more_pools.get(cluster.name, ())
+    pool, more = ranges[0], ranges[1:]  # stored fingerprints hash them apart
     if context.traits.has_load_balancer:
         return BalancerResource(cluster.name, pool, more_pools=more)
     if balancer is None:

@@ -25,7 +25,7 @@ class RuntimeFacts(Frozen):
 
     Attributes:
         captures: Cluster -> key -> value.
-        pools, more_pools: Cluster -> the first range of its load-balancer pool, and the further ones.
+        pools: Cluster -> the ranges of its load-balancer pool.
         fingerprints, previous: Certificate name -> hex SHA-256 of its current and of its previous version.
         addresses: Service -> lab network address.
         secrets: Generated secret's name -> hex SHA-256 of its value.
@@ -34,11 +34,10 @@ class RuntimeFacts(Frozen):
     """
 
     captures: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    pools: Mapping[str, str] = field(default_factory=dict)
+    pools: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     fingerprints: Mapping[str, str] = field(default_factory=dict)
     previous: Mapping[str, str] = field(default_factory=dict)
     addresses: Mapping[str, str] = field(default_factory=dict)
     secrets: Mapping[str, str] = field(default_factory=dict)
     authorities: Mapping[str, str] = field(default_factory=dict)
     cluster: Callable[[str], ClusterAddresses | None] = field(default=lambda _: None, compare=False)
-    more_pools: Mapping[str, tuple[str, ...]] = field(default_factory=dict)

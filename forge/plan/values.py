@@ -67,26 +67,24 @@ class Allocation(Frozen):
     Attributes:
         subnet: CIDR of the lab network, if any.
         addresses: Service -> address.
-        pools: Cluster -> the first range of its load-balancer pool, as `first-last`.
+        pools: Cluster -> the ranges of its load-balancer pool, each as `first-last`.
         blocks: Embedded cluster -> loopback CIDR.
         ports: The host ports that Forge picked for published ports and forwards that set none.
         ranges: `cluster/podSubnet` or `cluster/serviceSubnet` -> CIDR, for flat networks.
-        more_pools: Cluster -> the further ranges of its pool. A cluster that still exists, but for which
-            forge.yaml asks for no pool, has all of its ranges here.
+        reserved_pools: The ranges of clusters that still exist, although forge.yaml gives them no pool.
     """
 
     subnet: str | None = None
     addresses: Mapping[str, str] = field(default_factory=dict)
-    pools: Mapping[str, str] = field(default_factory=dict)
+    pools: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     blocks: Mapping[str, str] = field(default_factory=dict)
     ports: Mapping[str, int] = field(default_factory=dict)
     ranges: Mapping[str, str] = field(default_factory=dict)
-    more_pools: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    reserved_pools: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     def pool_of(self, cluster: str) -> tuple[str, ...]:
         """Return every range of load-balancer addresses that a cluster holds."""
-        first = (self.pools[cluster],) if cluster in self.pools else ()
-        return (*first, *self.more_pools.get(cluster, ()))
+        return self.pools.get(cluster) or self.reserved_pools.get(cluster, ())
 
 
 class Condition(StrEnum):

@@ -55,11 +55,12 @@ def scope(
     For a certificate that was never renewed, `previousSha256` equals `sha256`.
     """
     network = environment.spec.network
+    pool = facts.pools.get(cluster.name, ()) if cluster is not None else ()
     roots: dict[str, object] = {
         "network": {
             "dnsZone": (network and network.dns_zone) or DEFAULT_ZONE,
-            "pool": facts.pools.get(cluster.name) if cluster is not None else None,
-            "morePools": facts.more_pools.get(cluster.name, ()) if cluster is not None else (),
+            "pool": pool[0] if pool else None,
+            "morePools": pool[1:],
         },
         "captures": facts.captures,
         "clusters": _Clusters(environment, facts),

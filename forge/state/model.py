@@ -164,8 +164,7 @@ def to_json(state: State) -> dict[str, Any]:
         "network": {
             "subnet": state.allocation.subnet,
             "addresses": dict(state.allocation.addresses),
-            "pools": dict(state.allocation.pools),
-            **({"morePools": _lists(state.allocation.more_pools)} if state.allocation.more_pools else {}),
+            **_pools_json(state.allocation),
             "blocks": dict(state.allocation.blocks),
             **({"ports": dict(state.allocation.ports)} if state.allocation.ports else {}),
             **({"ranges": dict(state.allocation.ranges)} if state.allocation.ranges else {}),
@@ -227,18 +226,20 @@ def _allocation(network: Mapping[str, Any]) -> Allocation:
     Raises ValueError for an invalid address or range, because these are passed to other programs.
     """
     subnet = network["subnet"]
+    more = {str(name): tuple(map(str, ranges)) for name, ranges in network.get("morePools", {}).items()}
+    used = {name: (first, *more.pop(name, ())) for name, first in _texts(network.get("pools", {})).items()}
     found = Allocation(
         None if subnet is None else str(subnet),
         _texts(network["addresses"]),
-        _texts(network.get("pools", {})),
+        used,
         _texts(network.get("blocks", {})),
         {str(name): int(port) for name, port in network.get("ports", {}).items()},
         _texts(network.get("ranges", {})),
-        {str(name): tuple(map(str, more)) for name, more in network.get("morePools", {}).items()},
+        reserved_pools=more,
     )
     for one in (*filter(None, [found.subnet]), *found.blocks.values(), *found.ranges.values()):
         ip_network(one)
-    pools = chain(found.pools.values(), *found.more_pools.values())
+    pools = chain(*found.pools.values(), *found.reserved_pools.values())
     ends = (end for pool in pools for end in pool.split("-", 1))
     for one in (*found.addresses.values(), *ends):
         ip_address(one)
@@ -356,3 +357,12 @@ def _record(key: str, value: Mapping[str, Any]) -> Recorded:
         is_repeat=bool(value.get("isRepeat")),
         left_as=Phase(value["leftAs"]) if "leftAs" in value else None,
     )
+
+
+def _pools_json(allocation: Allocation) -> dict[str, object]:
+    """The first range of a pool in use is stored under `pools`, and all others under `morePools`."""
+    more = {name: pool[1:] for name, pool in allocation.pools.items() if pool[1:]} | {
+        **allocation.reserved_pools
+    }
+    first = {name: pool[0] for name, pool in allocation.pools.items()}
+    return {"pools": first, **({"morePools": _lists(more)} if more else {})}

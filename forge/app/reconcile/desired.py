@@ -144,9 +144,7 @@ def plan_context(
     """
     made = spec.spec.clusters or spec.spec.certificates or spec.spec.secrets
     facts = runtime_facts(state, adapters) if made and state is not None else RuntimeFacts()
-    facts = replace(
-        facts, addresses=allocation.addresses, pools=allocation.pools, more_pools=allocation.more_pools
-    )
+    facts = replace(facts, addresses=allocation.addresses, pools=allocation.pools)
     files = adapters.files.within(spec.spec.root) if _reads_files(spec) else None
     key = b"" if state is None else state.key
     platform = os.environ.get(DEFAULT_PLATFORM_VARIABLE) or None
@@ -185,7 +183,6 @@ def runtime_facts(state: State, adapters: resource_kind.LabAdapters) -> RuntimeF
     return RuntimeFacts(
         captures=state.captures,
         pools=state.allocation.pools,
-        more_pools=state.allocation.more_pools,
         fingerprints=fingerprints,
         previous=previous,
         addresses=state.allocation.addresses,
@@ -210,7 +207,7 @@ def _allocation(
         wanted = replace(
             wanted,
             services=services,
-            network=wanted.network or bool(services or recorded.pools or recorded.more_pools),
+            network=wanted.network or bool(services or recorded.pools or recorded.reserved_pools),
         )
     clusters = spec.spec.clusters
     is_complete = is_allocated(wanted, recorded) and not needs_ranges(clusters, recorded.ranges)

@@ -111,10 +111,9 @@ def allocate(request: AllocationRequest, recorded: Allocation, taken: Mapping[st
     wanted = _pool_request(request, subnet, blocks)
     holders = dict.fromkeys((*wanted.room, *request.existing))
     pools = assign_pools(wanted, {name: kept.pool_of(name) for name in holders if kept.pool_of(name)})
-    first = {name: pools[name][0] for name in wanted.room}
-    more = {name: pool[1:] if name in first else pool for name, pool in pools.items()}
-    more = {name: ranges for name, ranges in more.items() if ranges}
-    return Allocation(str(subnet), addresses, first, blocks, more_pools=more)
+    used = {name: pools[name] for name in wanted.room}
+    reserved = {name: pool for name, pool in pools.items() if pool and name not in used}
+    return Allocation(str(subnet), addresses, used, blocks, reserved_pools=reserved)
 
 
 def dynamic_range(subnet: str) -> str:

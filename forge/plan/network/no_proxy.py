@@ -31,7 +31,7 @@ def lab_hosts(spec: Environment, allocation: Allocation) -> tuple[str, ...]:
         hosts += [service.name, f"{spec.metadata.name}-{service.name}", service.hostname]
         hosts += service.aliases or ()
     hosts += [*allocation.addresses.values(), allocation.subnet]
-    for pool in chain(allocation.pools.values(), *allocation.more_pools.values()):
+    for pool in chain(*allocation.pools.values(), *allocation.reserved_pools.values()):
         first, last = map(IPv4Address, pool.split("-"))
         size = min(int(last) - int(first) + 1, _LISTED_PER_POOL)
         hosts += [str(first + offset) for offset in range(size)]

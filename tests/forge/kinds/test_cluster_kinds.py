@@ -23,7 +23,7 @@ from forge.spec.model import Environment
 from tests.forge.spec.reading import load_text
 
 LAB = Need(Key("network", "lab"))
-POOLS = {"east": "10.64.2.1-10.64.2.20", "west": "10.64.2.21-10.64.2.40"}
+POOLS = {"east": ("10.64.2.1-10.64.2.20",), "west": ("10.64.2.21-10.64.2.40",)}
 BLOCKS = {"east": "127.20.16.0/20", "west": "127.20.32.0/20"}
 
 
@@ -47,7 +47,7 @@ class TestCluster:
     def test_on_docker_it_is_a_kind_cluster_on_the_labs_network(self) -> None:
         east, west = cluster.desire(read(TWO), context())
         assert east.resource == ClusterResource(
-            "east", "grid-east", Driver.KIND, workers=2, network="lab-net", pool=POOLS["east"]
+            "east", "grid-east", Driver.KIND, workers=2, network="lab-net", pool=POOLS["east"][0]
         )
         assert (east.key, east.name, east.needs) == (Key("cluster", "east"), "grid-east", (LAB,))
         assert west.replaces_with == (LAB.key,)
@@ -60,7 +60,7 @@ class TestCluster:
             "grid-east",
             Driver.EMBEDDED,
             block=BLOCKS["east"],
-            pool=POOLS["east"],
+            pool=POOLS["east"][0],
             images={"app:1": ("app", "-v")},
         )
         assert (east.needs, east.replaces_with) == ((LAB,), ())
@@ -105,13 +105,13 @@ class TestCluster:
         assert (before.fingerprint == after.fingerprint) is same
 
     def test_a_subnet_change_causes_a_diff_and_a_pool_change_does_not(self) -> None:
-        def print_of(pools: dict[str, str], blocks: dict[str, str]) -> str:
+        def print_of(pools: dict[str, tuple[str]], blocks: dict[str, str]) -> str:
             allocation = Allocation("127.20.0.0/16", {}, pools, blocks)
             where = PlanContext("/lab", "/lab/.forge", "embedded", allocation)
             return cluster.desire(read(TWO), where)[0].fingerprint
 
         before = print_of(POOLS, BLOCKS)
-        assert print_of({**POOLS, "east": "127.20.20.0-127.20.20.9"}, BLOCKS) == before
+        assert print_of({**POOLS, "east": ("127.20.20.0-127.20.20.9",)}, BLOCKS) == before
         assert print_of(POOLS, {**BLOCKS, "east": "127.20.48.0/20"}) != before
 
     def test_adding_nodes_causes_a_diff(self) -> None:
@@ -140,7 +140,7 @@ class TestLoadBalancer:
     def test_a_kind_cluster_gets_metallb(self, network: str, manifest: PinnedFile) -> None:
         spec = read(TWO + f"  network: {{loadBalancer: {network}}}\n")
         east, _ = load_balancer.desire(spec, context())
-        assert east.resource == BalancerResource("east", POOLS["east"], manifest)
+        assert east.resource == BalancerResource("east", POOLS["east"][0], manifest)
         assert (east.key, east.needs) == (Key("balancer", "east"), (Need(Key("cluster", "east")),))
         assert east.in_place
 
@@ -150,7 +150,7 @@ class TestLoadBalancer:
 
     def test_an_embedded_cluster_has_its_pool_in_any_case(self) -> None:
         found = load_balancer.desire(read(TWO), context("embedded"))
-        assert [d.resource for d in found] == [BalancerResource(name, pool) for name, pool in POOLS.items()]
+        assert [d.resource for d in found] == [BalancerResource(name, *pool) for name, pool in POOLS.items()]
 
     @pytest.mark.parametrize("runtime", ["docker", "embedded"])
     def test_none_disables_the_load_balancer(self, runtime: str) -> None:

@@ -72,7 +72,7 @@ class StepLab:
     folder: Path
     kube: Callable[[str], Kube]
     accesses: Mapping[str, ClusterAccess] = field(default_factory=dict)
-    pools: Mapping[str, str] = field(default_factory=lambda: {"east": "10.0.0.10-10.0.0.20"})
+    pools: Mapping[str, tuple[str, ...]] = field(default_factory=lambda: {"east": ("10.0.0.10-10.0.0.20",)})
     runtime: str = "embedded"
     tools: Tools = field(init=False)
     given: Mapping[str, Mapping[str, str]] = field(default_factory=dict)

@@ -50,7 +50,7 @@ spec:
 """
 FACTS = RuntimeFacts(
     captures={"east": {"ip": "10.0.0.9"}},
-    pools={"east": "10.0.0.10-10.0.0.20"},
+    pools={"east": ("10.0.0.10-10.0.0.20",)},
     fingerprints={"edge": "ab" * 32, "old": "cd" * 32},
     previous={"old": "ef" * 32},
     addresses={"web": "10.0.0.2"},

@@ -14,7 +14,7 @@ def test_the_lab_is_exempt_and_so_is_what_was_before(given):
     lab = (
         "  clusters: [{name: c}]\n  services: [{name: db, image: x, network: environment, aliases: [store]}]"
     )
-    allocation = Allocation("10.64.0.0/22", {"db": "10.64.1.0"}, {"c": "10.64.2.0-10.64.2.19"})
+    allocation = Allocation("10.64.0.0/22", {"db": "10.64.1.0"}, {"c": ("10.64.2.0-10.64.2.19",)})
     hosts = lab_hosts(load_text(HEAD + lab).environment, allocation)
     added = exemptions({"HTTP_PROXY": "http://me:pw@proxy.example:3128", "NO_PROXY": given}, hosts)
     for name in ("no_proxy", "NO_PROXY"):

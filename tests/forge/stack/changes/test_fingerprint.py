@@ -130,8 +130,8 @@ def test_only_the_hash_of_a_generated_secret_is_an_input(lab: StepLab) -> None:
 
 def test_the_pool_is_an_input(lab: StepLab) -> None:
     step = "{type: metallb-auto-pool, name: p}"
-    assert fingerprint(lab, step, RuntimeFacts(pools={"east": "a-b"})) != fingerprint(
-        lab, step, RuntimeFacts(pools={"east": "c-d"})
+    assert fingerprint(lab, step, RuntimeFacts(pools={"east": ("a-b",)})) != fingerprint(
+        lab, step, RuntimeFacts(pools={"east": ("c-d",)})
     )
 
 

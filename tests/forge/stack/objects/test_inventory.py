@@ -40,7 +40,9 @@ class OfflineTools:
 
 
 def found(lab: StepLab, *steps: str) -> StepInventory:
-    desired = kind.desire(lab.spec(*steps), replace(lab.context(), facts=RuntimeFacts(pools={"east": "a-b"})))
+    desired = kind.desire(
+        lab.spec(*steps), replace(lab.context(), facts=RuntimeFacts(pools={"east": ("a-b",)}))
+    )
     resources = [d.resource for d in desired if isinstance(d.resource, StepResource)]
     return build_inventory(resources, lab, lab.cancel, DefaultNamespaces())
 

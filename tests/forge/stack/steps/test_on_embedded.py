@@ -433,7 +433,7 @@ def test_metallb_pool_gives_addresses(lab: StepLab) -> None:
         "{type: capture, resource: svc/lb, jsonpath: '{.status.loadBalancer.ingress[0].ip}', key: lb, timeout: 60s, interval: 1s}",
     )
     pool = get(lab, "IPAddressPool", "lab-pool", "metallb-system", "metallb.io/v1beta1")
-    assert pool["spec"]["addresses"] == [lab.pools["east"]]
+    assert pool["spec"]["addresses"] == list(lab.pools["east"])
     socket.inet_aton(made[2].captures["lb"])
     lab.remove(next(k for k in lab.made if k.name.endswith("01-metallb-auto-pool")))
 
