@@ -85,7 +85,15 @@ def test_every_import_on_first_use_holds_the_lock():
         ),
         (
             "forge.app.status",
-            {"jsonpath", "e2b_dockerfile_utils", "pathspec", "kubernetes", "rich", "forge.app.up"},
+            {
+                "jsonpath",
+                "e2b_dockerfile_utils",
+                "pathspec",
+                "kubernetes",
+                "rich",
+                "forge.app.up",
+                "python_on_whales",
+            },
         ),
     ],
 )

@@ -108,7 +108,7 @@ class AttachedHost(ContainerHost):
         """Restart a container, or start it if it has exited. Return a message if it had to be killed."""
         try:
             forced_end = containers.terminate(self._engine, container, None)
-            self._engine.run("container", "start", container.id)
+            self._engine.call(lambda docker: docker.container.start(container.id))
         except EngineError as error:
             raise errors.operation_failed(f"cannot restart the container {container.name}", error) from None
         return forced_end

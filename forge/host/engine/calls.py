@@ -100,12 +100,16 @@ class ClientCalls:
         return checked(self._run(args, timeout_s))
 
 
+def failure_of(output: CommandOutput) -> EngineError:
+    return EngineError(output.err or f"the engine's client exited with {output.code}")
+
+
 def checked(output: CommandOutput, *, skip_missing: bool = False) -> str:
     """Return the stdout of a docker or podman command, or raise EngineError if the command has failed.
 
     With *skip_missing*, a failure that only reports missing objects counts as a success.
     """
-    error = EngineError(output.err or f"the engine's client exited with {output.code}")
+    error = failure_of(output)
     if output.code != 0 and not (skip_missing and error.not_found):
         raise error
     return output.out

@@ -1,7 +1,8 @@
 """Call Docker or Podman with timeouts, retries across engine restarts, and batched inspection.
 
-The frequent calls have methods here, which `calls.py` and `socket_calls.py` carry out. All others run the
-docker or podman command. Those that stream (logs, exec, build, pull, save) are run by forge.host.command.
+The frequent calls have methods here, which `calls.py` and `socket_calls.py` carry out. Simple ones go through
+python-on-whales. Those with input, or with options that it lacks, use `run`, and those that stream (logs,
+exec, build, pull, save) are run by forge.host.command.
 """
 
 import atexit
@@ -19,19 +20,22 @@ from functools import cached_property, partial
 from ipaddress import ip_address
 from itertools import chain
 from pathlib import Path
-from typing import IO, Any, Literal
+from typing import IO, TYPE_CHECKING, Any, Literal
 from urllib.parse import urlsplit
 
 from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host import command
 from forge.host.command import CommandOutput
 from forge.host.engine import clock, errors, silence
-from forge.host.engine.calls import Calls, ClientCalls, Filters, ObjectKind, checked
+from forge.host.engine.calls import Calls, ClientCalls, Filters, ObjectKind, checked, failure_of
 from forge.host.engine.errors import EngineError
 from forge.host.engine.models import ContainerExit, ContainerInfo, NetworkInfo, normalize_image_id
 from forge.plan.interfaces.progress import Cancel
 from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
 from forge.threads import IMPORT_LOCK, BatchedCalls, in_background
+
+if TYPE_CHECKING:
+    from python_on_whales import DockerClient
 
 _RESTART_S = 10.0
 """Seconds for which a command is retried when an engine that has responded before is unreachable.
@@ -196,6 +200,24 @@ class Engine:
 
         return self._outlasting_restart(run_once, timeout_s)
 
+    def call[T](self, call: Callable[[DockerClient], T], timeout_s: float = _TIMEOUT_S) -> T:
+        """Make a call of python-on-whales, with the retries and errors of `run`. `down` must not use it."""
+        return self._outlasting_restart(partial(self._call_library, call, timeout_s), timeout_s)
+
+    def ask[T](self, what: str, call: Callable[[DockerClient], T]) -> T:
+        """Make a call of python-on-whales that is safe to repeat, with the retries and errors of `query`."""
+        return self._ask(what, partial(self._call_library, call))
+
+    def _call_library[T](self, call: Callable[[DockerClient], T], timeout_s: float) -> T:
+        with IMPORT_LOCK:
+            from forge.host.engine.library_calls import guarded
+
+        result = guarded(self.argv(), call, timeout_s)
+        if isinstance(result, CommandOutput):
+            self._reject_interrupted(result)
+            raise failure_of(result)
+        return result
+
     def _outlasting_restart[T](self, call: Callable[[], T], timeout_s: float) -> T:
         """Make a call, and repeat it while an engine that has responded before is unreachable."""
         self._require_supported_endpoint()
@@ -244,11 +266,14 @@ class Engine:
         env: Mapping[str, str | None] | None = None,
     ) -> CommandOutput:
         output = self._run_once(args, timeout_s, stdin, env)
+        self._reject_interrupted(output)
+        return output
+
+    def _reject_interrupted(self, output: CommandOutput) -> None:
         # Ctrl-C reaches the whole foreground process group, the client included.
         is_cancelled = output.code != 0 and EngineError(output.err).message.endswith("context canceled")
         if output.code in _INTERRUPTED or is_cancelled:
             raise errors.interrupted(self.runtime)
-        return output
 
     def _run_once(
         self,

@@ -76,12 +76,12 @@ class _SignalSender:
             if container is None:
                 return
             grace_s = container.stop_timeout_s
-            self._engine.run("container", "kill", f"--signal={signal.Signals(number).name}", container.id)
+            self._engine.call(lambda docker: docker.container.kill(container.id, signal.Signals(number).name))
         # A program that runs as PID 1 ignores a signal for which it has no handler, so the container is
         # killed after its grace period.
         time.sleep(grace_s)
         with suppress(EngineError, ForgeError):
-            self._engine.run("container", "kill", self._container_id)
+            self._engine.call(lambda docker: docker.container.kill(self._container_id))
 
 
 def run_once(

@@ -137,7 +137,7 @@ def _start_again(engine: Engine, observed: Observed, policy: str | None) -> None
     container = engine.container(observed.id)
     if container is not None:
         if container.status == "paused":
-            engine.run("container", "unpause", observed.id)
+            engine.call(lambda docker: docker.container.unpause(observed.id))
         policy = policy or container.labels.get(RESTART_POLICY, container.restart_policy)
         if container.restart_policy != policy:
             _set_policy(engine, observed.id, policy)
@@ -185,7 +185,7 @@ def stop(engine: Engine, observed: Observed, grace_s: float | None) -> str:
 def pause(engine: Engine, observed: Observed) -> None:
     """Freeze a running container."""
     try:
-        engine.run("container", "pause", observed.id)
+        engine.call(lambda docker: docker.container.pause(observed.id))
     except EngineError as error:
         raise errors.operation_failed(f"cannot pause {observed.key}", error) from error
 

@@ -7,9 +7,8 @@ import csv
 import hashlib
 import io
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from ipaddress import IPv6Network, ip_network
-from typing import TYPE_CHECKING
 
 from forge.errors import OperationFailed
 from forge.frozen import Frozen
@@ -17,10 +16,6 @@ from forge.host.engine.labels import RESTART_POLICY, Labels
 from forge.host.engine.models import NetworkInfo
 from forge.host.engine.users import mounts_state
 from forge.plan.resources import Mount, NetworkMode, NetworkResource, ServiceResource
-from forge.threads import IMPORT_LOCK
-
-if TYPE_CHECKING:
-    from python_on_whales.client_config import Command
 
 _MAX_ENV_LINE = 60_000
 """The longest env-file line that Forge writes, in bytes. The clients reject lines over 64 KiB."""
@@ -72,17 +67,17 @@ def network_args(network: NetworkResource, labels: Labels, bridge: NetworkInfo |
     *bridge* is Docker's default network, or None on Podman.
     """
     subnet = ip_network(network.subnet)
-    args = _arguments(["--driver", "bridge", "--subnet", str(subnet), "--gateway", str(subnet[1])])
-    args.add_simple_arg("--ip-range", network.dynamic)
+    args = ["--driver", "bridge", "--subnet", str(subnet), "--gateway", str(subnet[1])]
+    args += _each("--ip-range", [network.dynamic])
     if network.ipv6:
         unique = hashlib.sha256(f"{network.name} {subnet}".encode()).digest()[:7]
         args.extend(["--ipv6", "--subnet", str(IPv6Network((b"\xfd" + unique + bytes(8), 64)))])
     if bridge is not None:
-        args.add_simple_arg("--opt", "com.docker.network.bridge.enable_ip_masquerade=true")
+        args += ["--opt", "com.docker.network.bridge.enable_ip_masquerade=true"]
         # 1500 is reported when nothing is set, and would override the engine's default-network-opts.
         if (mtu := bridge.options.get(_MTU, "1500")) != "1500":
-            args.add_simple_arg("--opt", f"{_MTU}={mtu}")
-    args.add_args_mapping("--label", labels)
+            args += ["--opt", f"{_MTU}={mtu}"]
+    args += _labels(labels)
     return [*args, network.name]
 
 
@@ -100,26 +95,26 @@ def container_args(
     free loopback port.
     """
     restart = restart_policy(service)
-    args = _arguments(["--name", service.container, "--pull", "never", "--restart", restart, *service.flags])
+    args = ["--name", service.container, "--pull", "never", "--restart", restart, *service.flags]
     default_hostname = None if service.network is NetworkMode.HOST else service.name
-    args.add_simple_arg("--hostname", service.hostname or default_hostname)
-    args.add_args_mapping("--label", {**labels, RESTART_POLICY: restart})
+    args += _each("--hostname", [service.hostname or default_hostname])
+    args += _labels({**labels, RESTART_POLICY: restart})
     # Every engine can read this driver back. The limits keep a long-running lab from filling the disk.
     args.extend(["--log-driver", "json-file", "--log-opt", "max-size=20m"])
     args.extend(["--http-proxy=false"] if podman else ["--log-opt", "max-file=3"])
     args.extend(["--env-file", "/dev/stdin"])
-    args.add_args_iterable("--env", split_env(service)[1])
+    args += _each("--env", split_env(service)[1])
     for mount in service.mounts:
         args.extend(_mount(mount))
-    args.add_args_iterable("--tmpfs", service.tmpfs)
-    args.add_simple_arg("--user", service.user or _user(service, host_user))
-    args.add_simple_arg("--workdir", service.working_dir)
-    args.add_simple_arg("--shm-size", service.shm_bytes and str(service.shm_bytes))
-    args.add_flag("--userns=keep-id", host_user.keep_id)
+    args += _each("--tmpfs", service.tmpfs)
+    args += _each("--user", [service.user or _user(service, host_user)])
+    args += _each("--workdir", [service.working_dir])
+    args += _each("--shm-size", [service.shm_bytes and str(service.shm_bytes)])
+    args += ["--userns=keep-id"] if host_user.keep_id else []
     if service.inherit_host_group and host_user.container_group is not None:
-        args.add_simple_arg("--group-add", str(host_user.container_group))
+        args += ["--group-add", str(host_user.container_group)]
     program, *leading = service.entrypoint or ("",)
-    args.add_flag(f"--entrypoint={program}", service.entrypoint is not None)
+    args += [f"--entrypoint={program}"] if service.entrypoint is not None else []
     return [*args, *_network(service, health_port), "--", service.image, *leading, *service.args]
 
 
@@ -208,21 +203,23 @@ def _network(service: ServiceResource, health_port: int | None) -> list[str]:
     if service.network is NetworkMode.HOST:
         return ["--network", "host"]
     if service.network is NetworkMode.ENVIRONMENT and service.network_name is not None:
-        args = _arguments(["--network", service.network_name, "--network-alias", service.name])
-        args.add_args_iterable("--network-alias", [name for name in service.aliases if name != service.name])
-        args.add_simple_arg("--ip", service.address)
+        args = ["--network", service.network_name, "--network-alias", service.name]
+        args += _each("--network-alias", [name for name in service.aliases if name != service.name])
+        args += _each("--ip", [service.address])
     else:
-        args = _arguments(["--network", "bridge"])
+        args = ["--network", "bridge"]
     for port in service.ports:
         bind = f"[{port.bind}]" if ":" in port.bind else port.bind
-        args.add_simple_arg("--publish", f"{bind}:{port.host or ''}:{port.target}")
+        args += ["--publish", f"{bind}:{port.host or ''}:{port.target}"]
     if health_port is not None:
-        args.add_simple_arg("--publish", f"127.0.0.1::{health_port}")
+        args += ["--publish", f"127.0.0.1::{health_port}"]
     return args
 
 
-def _arguments(first: list[str]) -> Command:
-    with IMPORT_LOCK:
-        from python_on_whales.client_config import Command
+def _each(option: str, values: Iterable[object]) -> list[str]:
+    """Return the option once for each value that is not None."""
+    return [word for value in values if value is not None for word in (option, str(value))]
 
-    return Command(first)
+
+def _labels(labels: Labels) -> list[str]:
+    return _each("--label", (f"{key}={value}" for key, value in labels.items()))

@@ -80,5 +80,5 @@ def _import_local(engine: Engine) -> bool:
         engine.run("container", "run", "--rm", "--network=none", IMAGE, *list_modules)
         return True
     with suppress(EngineError):  # the engine runs on another architecture
-        engine.run("image", "rm", IMAGE)
+        engine.call(lambda docker: docker.image.remove(IMAGE))
     return False

@@ -44,12 +44,11 @@ class EngineDisks:
             return
         device = f"/dev/praxis-forge-{secrets.token_hex(8)}"
         own = labels.resource_labels(key, owner, "") | {labels.SIZE: str(size), labels.DEVICE: device}
-        options = ["--opt=type=ext4", f"--opt=device={device}", f"--opt=o={loop.MOUNT_OPTIONS}"]
-        options += [f"--label={label}={value}" for label, value in own.items()]
+        options = {"type": "ext4", "device": device, "o": loop.MOUNT_OPTIONS}
         self._ensure_store(name, owner)
         try:
             self._run(f"cannot create {key}", name, "create", device, str(size))
-            self._engine.query(f"create {key}", "volume", "create", *options, name)
+            self._engine.ask(f"create {key}", lambda docker: docker.volume.create(name, None, own, options))
         except ForgeError:
             with suppress(ForgeError):  # report the original failure
                 volumes.remove(self._engine, _store(name))

@@ -41,7 +41,7 @@ def ensure(engine: Engine, tag: str, programs: Sequence[str], check: str, packag
             kernel.run_as_admin(engine, tag, "none", check)
             return
         with suppress(EngineError):  # the engine runs on another architecture
-            engine.run("image", "rm", tag)
+            engine.call(lambda docker: docker.image.remove(tag))
     build_from_alpine(engine, tag, f"RUN apk add --no-cache {packages}")
 
 

@@ -60,7 +60,7 @@ def create(engine: Engine, key: Key, network: NetworkResource, owner: Owner, fin
     named = _find_by_name(engine, network.name)
     if other := next((n for n in named if created not in (n.id, n.name)), None):
         with suppress(EngineError):
-            engine.run("network", "rm", created)
+            engine.call(lambda docker: docker.network.remove(created))
         raise _name_conflict(engine, other)
     return named[0].id if named else created
 

@@ -104,20 +104,20 @@ def ensure(
     empty labelled volume whose label names it. For such a volume, the anonymous volume's name is returned.
     Passing *data_in*, an anonymous volume's name, creates one.
     """
-    flags = ("--opt=type=tmpfs", "--opt=device=tmpfs", f"--opt=o={tmpfs}") if tmpfs else ()
+    options = {"type": "tmpfs", "device": "tmpfs", "o": tmpfs} if tmpfs else {}
     labels = resource_labels(key, owner, "")
     if compose_name:
         labels[COMPOSE_VOLUME] = compose_name
-    return _ensure(engine, name, labels, data_in, str(key), *flags)
+    return _ensure(engine, name, labels, data_in, str(key), **options)
 
 
-def _ensure(engine: Engine, name: str, labels: Labels, data_in: str | None, what: str, *flags: str) -> str:
+def _ensure(engine: Engine, name: str, labels: Labels, data_in: str | None, what: str, **options: str) -> str:
     existing = engine.volume(name)
     if existing is not None:
         return existing.get(DATA_IN, name)
     labels = {**labels, DATA_IN: data_in} if data_in else labels
     try:
-        engine.run("volume", "create", *flags, *(f"--label={k}={v}" for k, v in labels.items()), name)
+        engine.call(lambda docker: docker.volume.create(name, labels=dict(labels), options=options))
     except EngineError as error:
         raise errors.operation_failed(f"cannot create {what}", error) from None
     return data_in or name

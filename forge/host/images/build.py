@@ -98,7 +98,7 @@ def containerfile(reference: str, recipe: BuildRecipe) -> Path:
 def has_buildx(engine: Engine) -> bool:
     """Whether BuildKit's plug-in is installed. Without it the legacy builder is used."""
     try:
-        engine.run("buildx", "version")
+        engine.call(lambda docker: docker.buildx.version())
     except EngineError:
         return False
     return True

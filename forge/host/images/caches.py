@@ -40,10 +40,11 @@ class StoredNodeImage(Frozen):
 
 def stored_node_images(engine: Engine) -> list[StoredNodeImage]:
     """Return the cached node images, except those that a user has given a tag of their own."""
-    flags = ("--all", "--quiet", "--no-trunc", f"--filter=label={labels.CACHED_IMAGES}")
-    listed = engine.query("list images", "image", "ls", *flags).split()
+    images = engine.ask(
+        "list images", lambda docker: docker.image.list(filters=[("label", labels.CACHED_IMAGES)], all=True)
+    )
     found = []
-    for image_id in dict.fromkeys(listed):
+    for image_id in sorted(one.id for one in images):
         image = engine.image(image_id) or {}
         tags = image.get("RepoTags") or []
         comment = image.get("Comment") or ""
@@ -60,7 +61,7 @@ def stored_caches(engine: Engine, hosts: Collection[str] = ()) -> list[StoredCac
 
     Raises UsageError FG0408 for a host without a cache.
     """
-    listed = engine.query("list volumes", "volume", "ls", "--quiet").split()
+    listed = [one.name for one in engine.ask("list volumes", lambda docker: docker.volume.list())]
     found = [
         StoredCache(cached_host(name), name, tuple(c.name for c in engine.containers(("volume", name))))
         for name in sorted(listed)

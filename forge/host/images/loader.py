@@ -348,7 +348,7 @@ class EngineImages:
     def _save(self, reference: str, cancel: Cancel) -> IO[bytes]:
         engine, name = self._engine, qualify(reference)
         if engine.is_podman and "@" not in name:  # nodes would not find an image under localhost/
-            engine.query(f"tag image {reference!r}", "image", "tag", reference, name)
+            engine.ask(f"tag image {reference!r}", lambda docker: docker.image.tag(reference, name))
         file = self._new_file()
         with command.start(engine.argv("save", name), stdout=file) as running:
             output = running.output(cancel)

@@ -124,7 +124,7 @@ def _remove_if_unnamed(engine: Engine, image_id: str) -> None:
     image = engine.image(image_id)
     if image is not None and not image.get("RepoTags"):
         with suppress(EngineError):  # nodes still run from it; `cache clear` finds it later
-            engine.run("image", "rm", image_id)
+            engine.call(lambda docker: docker.image.remove(image_id))
 
 
 @contextmanager

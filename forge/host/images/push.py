@@ -21,7 +21,7 @@ def push_image(engine: Engine, reference: str, destination: str, progress: Progr
     flags = ["--tls-verify=false"] if engine.is_podman and _LOOPBACK.match(name) else []
     is_temporary = engine.image_id(name) is None
     try:
-        engine.run("tag", "--", reference, name)
+        engine.call(lambda docker: docker.image.tag(reference, name))
     except EngineError as error:
         raise _cannot_push(engine, reference, name, error.reason) from None
     try:
@@ -31,7 +31,7 @@ def push_image(engine: Engine, reference: str, destination: str, progress: Progr
         # A tag that was added only for the push would keep this version of the image from being pruned.
         if is_temporary:
             with suppress(EngineError):
-                engine.run("rmi", "--", name)
+                engine.call(lambda docker: docker.image.remove(name))
     if output.code is None:
         raise Interrupted("FG0720", f"pushing image {reference!r} was interrupted", signal_number=2)
     if output.code:

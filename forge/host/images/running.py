@@ -81,7 +81,8 @@ class RunningContainers:
 
         def kill_on(node: str) -> None:
             with suppress(EngineError, ForgeError):  # the kubelet kills them after their grace period
-                self._engine.run("exec", node, "sh", "-c", _KILL_IF_DEAF, "sh", *by_node[node])
+                argv = ["sh", "-c", _KILL_IF_DEAF, "sh", *by_node[node]]
+                self._engine.call(lambda docker: docker.container.execute(node, argv))
 
         parallel_map(kill_on, list(by_node), _WORKERS)
 
@@ -100,7 +101,8 @@ class RunningContainers:
     ) -> None:
         deleted = [entry.deletes for entry in layer if entry.deletes]
         if deleted:
-            self._engine.run("exec", "--user=0", container, "rm", "-rf", "--", *deleted)
+            argv = ["rm", "-rf", "--", *deleted]
+            self._engine.call(lambda docker: docker.container.execute(container, argv, user="0"))
         try:
             self._engine.run(
                 "exec", "-i", "--user=0", container, *_UNTAR, "-C", "/", "-f", "-", stdin=archive
@@ -110,7 +112,10 @@ class RunningContainers:
         except EngineError:
             self._engine.run("container", "cp", "-", f"{container}:/", stdin=archive)
         for signal in signals:
-            self._engine.run("container", "kill", f"--signal={signal}", container)
+            self._send(container, signal)
+
+    def _send(self, container: str, signal: str) -> None:
+        self._engine.call(lambda docker: docker.container.kill(container, signal))
 
 
 def _copy_script(layer: Sequence[LayerEntry], signals: Collection[str]) -> str:

@@ -45,7 +45,7 @@ class KindNodeControl:
             if self._own_folder is not None:
                 power.prepare_stop(self._engine, [node], self._own_folder)
             if mode is FaultMode.KILL:
-                self._engine.run("container", "kill", node.id)
+                self._engine.call(lambda docker: docker.container.kill(node.id))
             # This also waits for the exit after a kill, and keeps the restart policy from starting the node.
             nodes.stop(self._engine, [node])
 

@@ -145,9 +145,9 @@ def start(engine: Engine, nodes: Collection[Node]) -> None:
 
 def _start(engine: Engine, node: Node) -> None:
     if node.state == "paused":
-        engine.run("container", "unpause", node.id)
+        engine.call(lambda docker: docker.container.unpause(node.id))
     else:
-        engine.run("container", "start", node.id)
+        engine.call(lambda docker: docker.container.start(node.id))
 
 
 def restart(engine: Engine, nodes: Collection[Node]) -> None:

@@ -45,7 +45,7 @@ def prepare_stop(engine: Engine, present: Sequence[Node], folder: ClusterDirecto
     if present and not engine.is_podman:
         record_addresses(engine, present, folder)
         # Under kind's restart policy, a restart of the Docker daemon would bring a stopped node back.
-        engine.run("container", "update", "--restart=no", *(node.id for node in present))
+        engine.call(lambda docker: docker.container.update([node.id for node in present], restart="no"))
 
 
 def start(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> None:
@@ -58,14 +58,14 @@ def start(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> 
         nodes.start(engine, present)
         return
     known = _read(folder)
-    engine.run("container", "update", f"--restart={_KIND_POLICY}", *(node.id for node in present))
+    engine.call(lambda docker: docker.container.update([node.id for node in present], restart=_KIND_POLICY))
     for node in present:
         if node.state != "exited" or node.name not in known:
             nodes.start(engine, [node])
             continue
         network, ipv4, ipv6 = known[node.name]
         try:
-            _reconnect(engine, node, network, f"--ip={ipv4}", *([f"--ip6={ipv6}"] if ipv6 else []))
+            _reconnect(engine, node, network, ipv4, ipv6 or None)
             nodes.start(engine, [node])
         except EngineError:
             _reconnect(engine, node, network)
@@ -74,7 +74,7 @@ def start(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> 
 
 def freeze(engine: Engine, present: Sequence[Node]) -> None:
     if running := [node.id for node in present if node.running]:
-        engine.run("container", "pause", *running)
+        engine.call(lambda docker: docker.container.pause(running))
 
 
 def thaw(engine: Engine, present: Sequence[Node], since: float) -> bool:
@@ -84,15 +84,17 @@ def thaw(engine: Engine, present: Sequence[Node], since: float) -> bool:
     then. Without nodes, the result is False.
     """
     if paused := [node.id for node in present if node.state == "paused"]:
-        engine.run("container", "unpause", *paused)
+        engine.call(lambda docker: docker.container.unpause(paused))
     outlasted = [node.state == "paused" or (node.running and node.started_at <= since) for node in present]
     return bool(present) and all(outlasted)
 
 
-def _reconnect(engine: Engine, node: Node, network: str, *options: str) -> None:
+def _reconnect(
+    engine: Engine, node: Node, network: str, ipv4: str | None = None, ipv6: str | None = None
+) -> None:
     with suppress(EngineError):  # an interrupted start has already disconnected it
-        engine.run("network", "disconnect", network, node.id)
-    engine.run("network", "connect", *options, network, node.id)
+        engine.call(lambda docker: docker.network.disconnect(network, node.id))
+    engine.call(lambda docker: docker.network.connect(network, node.id, ip=ipv4, ip6=ipv6))
 
 
 def _read(folder: ClusterDirectory) -> dict[str, list[str]]:

@@ -4,10 +4,11 @@ import os
 import socket
 import subprocess
 
+import psutil
 import pytest
 
 from forge.errors import Interrupted, OperationFailed, ToolMissing
-from forge.host.engine import Engine, logs
+from forge.host.engine import Engine, EngineError, logs, silence
 from forge.host.engine.host import ContainerHost
 from forge.plan.values import Key, Observed, Phase
 from tests.forge.kit.praxis_forge import processes_with
@@ -140,3 +141,51 @@ def test_a_missing_dead_or_silent_socket_is_unreachable(docker, tmp_path, monkey
             next_state()
         monkeypatch.setattr("forge.host.engine.client._PING_S", 0.2)
         assert not Engine().is_reachable()
+
+
+def pause(docker):
+    docker.container.pause("web")
+
+
+def test_a_library_call_names_the_engine_and_no_platform(scripted, tmp_path, monkeypatch):
+    monkeypatch.setenv("DOCKER_DEFAULT_PLATFORM", "linux/s390x")
+    scripted(f'echo "$* [$DOCKER_DEFAULT_PLATFORM]" >{tmp_path}/seen')
+    Engine(socket="/own").call(pause)
+    assert (tmp_path / "seen").read_text() == "--host unix:///own pause web []\n"
+
+
+@pytest.mark.parametrize(
+    ("script", "error", "text"),
+    [
+        (
+            "echo 'Error response from daemon: No such container: web' >&2; exit 1",
+            EngineError,
+            "No such container",
+        ),
+        ("printf 'caf\\351 failed' >&2; exit 1", EngineError, "failed"),
+        ("kill -TERM $$", Interrupted, "interrupted"),
+    ],
+    ids=["a refusal", "output that is not UTF-8", "an interrupt"],
+)
+def test_a_failed_library_call_raises_the_errors_of_other_calls(scripted, script, error, text):
+    with pytest.raises(error, match=text):
+        scripted(script).call(pause)
+
+
+def test_a_library_call_that_hangs_is_killed_with_its_children(scripted):
+    engine = scripted("/bin/sleep 987.25 & wait")
+    with pytest.raises(OperationFailed) as raised:
+        engine.call(pause, timeout_s=3)
+    assert "no response within 3 s" in raised.value.why
+    eventually(
+        lambda: [p for p in psutil.process_iter(["cmdline"]) if "987.25" in (p.info["cmdline"] or ())],
+        lambda left: not left,
+    )
+
+
+def test_a_silent_engine_is_announced_once(scripted, monkeypatch, caplog):
+    monkeypatch.setattr(silence, "_PATIENCE_S", 0.0)
+    engine = scripted("/bin/sleep 0.3; exit 1")
+    assert not engine.is_reachable()
+    assert not engine.is_reachable()
+    assert caplog.messages == [f"waiting for Docker at {engine.endpoint}, which does not answer"]
