@@ -33,14 +33,21 @@ def test_a_healthy_grid_edge_fits_in_40_lines():
 
 @pytest.mark.slow
 def test_the_tutorials_clusters(tmp_path, environ):
-    port = str(free_port())
-    (tmp_path / "forge.yaml").write_text(blocks(CLUSTERS, "yaml")[0].replace("8080", port))
+    port, forwarded = str(free_port()), str(free_port())
+    renamed = {f":{port}": ":8080", f":{forwarded}": ":8081", r"127\.\d+(?=\.\d+\.\d+:8000)": "127.174"}
+    lab = blocks(CLUSTERS, "yaml")[0].replace("1:8080", f"1:{port}")
+    (tmp_path / "forge.yaml").write_text(lab)
+    (tmp_path / "server.py").write_text(blocks(CLUSTERS.partition("#")[0], "python")[0])
     forge = Forge(tmp_path, environ, 240)
     try:
         forge("up")
-        assert_status(forge, "tutorial-healthy", {port: "8080"})
+        assert_status(forge, "tutorial-healthy", renamed)
+        (tmp_path / "forge.yaml").write_text(
+            f"{lab}  forwards: [{{name: web, cluster: east, localPort: {forwarded}}}]\n"
+        )
+        forge("up")
         forge("fault", "kill", "east/deployment/web")
-        assert_status(forge, "tutorial-broken", {port: "8080"})
+        assert_status(forge, "tutorial-broken", renamed)
         logs = forge("logs", "cluster/east", "east/deployment/web", "west/deployment/web", "forward/web")
         assert "Serving HTTP" in logs.stdout
         assert "forward/web has no log" in logs.stderr

@@ -15,6 +15,7 @@ from forge.state.model import Operation, State, from_json, to_json
 text = st.text(st.characters(codec="utf-8", exclude_categories=["Cs"]), min_size=1, max_size=12)
 keys = st.builds(Key, st.sampled_from(["network", "image", "service"]), text)
 subnets = st.sampled_from(["10.4.0.0/16", "127.9.0.0/16", "fd00::/64"])
+pools = st.lists(st.sampled_from(["10.0.0.4-10.0.0.9", "10.0.0.20-10.0.0.21"]), min_size=1).map(tuple)
 records = st.builds(
     Recorded,
     keys,
@@ -35,8 +36,9 @@ states = st.builds(
         Allocation,
         st.none() | subnets,
         st.dictionaries(text, st.ip_addresses().map(str), max_size=3),
-        st.dictionaries(text, st.just("10.0.0.4-10.0.0.9"), max_size=2),
+        st.dictionaries(st.sampled_from("ab"), pools, max_size=2),
         st.dictionaries(text, subnets, max_size=2),
+        reserved_pools=st.dictionaries(st.just("c"), pools),
     ),
     st.lists(records, max_size=4).map(lambda rs: {r.key: r for r in rs}),
     st.none() | st.builds(Operation, text, st.floats(0, 1e10), text),

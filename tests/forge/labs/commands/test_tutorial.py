@@ -34,7 +34,7 @@ class Reader:
         }
 
     def with_free_port(self, text):
-        return re.sub(r"(127\.0\.0\.1:|localPort: )8080", rf"\g<1>{self.port}", text)
+        return re.sub(r"(127\.0\.0\.1:)8080", rf"\g<1>{self.port}", text)
 
     def save(self, name, text):
         (self.folder / name).write_text(self.with_free_port(text))
@@ -70,5 +70,6 @@ def test_three_processes_a_fault_a_sweep_and_a_test(reader):
 
 
 def test_two_clusters(reader):
+    reader.save("server.py", SERVER)
     reader.save("forge.yaml", CLUSTERS)
     assert "200 OK" in reader.run(TOUR_OF_CLUSTERS)
