@@ -350,6 +350,31 @@ class Verb(StrEnum):
     KEEP = "keep"
 
 
+class Loss(Frozen):
+    """Data that a change deletes.
+
+    Attributes:
+        name: The name of the deleted resource, object or file, as in `Deletion`.
+        phrase: The text that the plan shows for the loss.
+        is_conditional: True if the data is lost only if a value that is computed during the run has changed.
+        layer_files: The paths of the lost files, if they are in a container's writable layer.
+        is_routine: True if `up` needs no `--delete-data` for it, as for a container's writable layer.
+        is_guess: True if the cluster is not running, so that only the run can tell whether the data goes.
+    """
+
+    name: str
+    phrase: str
+    is_conditional: bool = False
+    layer_files: tuple[str, ...] = ()
+    is_routine: bool = False
+    is_guess: bool = False
+
+    @property
+    def needs_consent(self) -> bool:
+        """Whether `up` refuses the whole plan for this loss. An uncertain one is refused during the run."""
+        return not (self.is_routine or self.is_conditional or self.is_guess)
+
+
 class Reason(Enum):
     """The causes of a change that rules and the JSON depend on."""
 
@@ -369,13 +394,7 @@ class Change(Frozen):
 
     Attributes:
         cause: Why the change is needed, for the user. Rules read `reason` instead.
-        data_loss: A phrase that describes the stored data which the action deletes.
-        lost: The names of the volumes, objects or files that hold that data.
         reruns_hook: True if an unchanged Helm release is upgraded because a hook runs a rebuilt image.
-        routine_losses: The names in `lost` that `up` deletes without `--delete-data`.
-        needs_consent: True if `up` refuses the action unless the user has accepted its loss.
-        is_loss_conditional: The data is deleted only if a value that is computed during the run has changed.
-        layer_files: The paths of the lost files, if they are all in a container's writable layer.
         only_restarts: True if a step is unchanged, so that only its workloads restart and it is not applied
             again.
         edits: The settings that have changed.
@@ -385,17 +404,30 @@ class Change(Frozen):
     verb: Verb
     key: Key
     cause: str
-    data_loss: str = ""
-    lost: tuple[str, ...] = field(default=(), compare=False)
-    is_loss_conditional: bool = field(default=False, compare=False)
+    losses: tuple[Loss, ...] = ()
     only_restarts: bool = field(default=False, compare=False)
-    layer_files: tuple[str, ...] = field(default=(), compare=False)
     reruns_hook: bool = field(default=False, compare=False)
-    routine_losses: tuple[str, ...] = field(default=(), compare=False)
-    needs_consent: bool = field(default=False, compare=False)
     edits: tuple[FieldEdit, ...] = field(default=(), compare=False)
     are_edits_unknown: bool = field(default=False, compare=False)
     reason: Reason = field(default=Reason.OTHER, compare=False)
+
+    @property
+    def data_loss(self) -> str:
+        """The losses as one phrase for the user."""
+        return ", and ".join(dict.fromkeys(loss.phrase for loss in self.losses))
+
+    @property
+    def has_certain_loss(self) -> bool:
+        """Whether data is deleted regardless of the values that are computed during the run."""
+        return any(not loss.is_conditional for loss in self.losses)
+
+    @property
+    def layer_files(self) -> tuple[str, ...]:
+        return tuple(path for loss in self.losses for path in loss.layer_files)
+
+    @property
+    def needs_consent(self) -> bool:
+        return any(loss.needs_consent for loss in self.losses)
 
 
 class Action(Frozen):

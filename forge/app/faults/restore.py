@@ -203,7 +203,7 @@ def _restore_attached(
 
 def _applies_an_edit(change: Change, plan: Plan, state: State) -> bool:
     """Whether a planned change goes beyond ending a fault, as after an edit of forge.yaml."""
-    if change.verb in (Verb.REPLACE, Verb.REMOVE) or (change.data_loss and not change.is_loss_conditional):
+    if change.verb in (Verb.REPLACE, Verb.REMOVE) or change.has_certain_loss:
         return True
     if change.key.kind == FAULT or change.verb in (Verb.START, Verb.WAIT):
         return False

@@ -7,11 +7,10 @@ from threading import Event
 
 from forge.app.observed import ObservedState
 from forge.plan.data_safety import losses
-from forge.plan.data_safety.losses import Loss
 from forge.plan.fingerprint import has_other_key
 from forge.plan.objects import StepOutput
 from forge.plan.resources import AuthorityResource, SecretResource, ServiceResource, StepResource
-from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
+from forge.plan.values import Change, Desired, Key, Loss, Observed, Phase, Recorded, Verb
 from forge.stack.changes import losses as step_losses
 from forge.stack.objects.cluster_view import ClusterView
 from forge.threads import parallel_map

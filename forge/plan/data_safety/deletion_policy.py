@@ -100,8 +100,9 @@ class DeletionPolicy(Frozen):
             raise UsageError("FG0874", self._what, why=why, hint=self._hint(needs_flag), changed=False)
         accepted: set[tuple[str | None, str]] = set()
         for change in (action.change for action in plan.actions if self.is_up):
-            names = change.lost if self.has_consent(change.key) else change.routine_losses
-            accepted.update((change.key.cluster, name) for name in names)
+            for loss in change.losses:
+                if loss.is_routine or self.has_consent(change.key):
+                    accepted.add((change.key.cluster, loss.name))
         return replace(self, accepted=frozenset(accepted))
 
     def refused_changes(self, plan: Plan) -> list[Change]:
@@ -109,7 +110,7 @@ class DeletionPolicy(Frozen):
         return [action.change for action in plan.actions if self._refuses(action.change)]
 
     def _refuses(self, change: Change) -> bool:
-        if not change.data_loss or change.is_loss_conditional or self.command in _EXIST_TO_DELETE:
+        if not change.has_certain_loss or self.command in _EXIST_TO_DELETE:
             return False
         if self.is_up:
             return change.needs_consent and not self.has_consent(change.key)

@@ -2,15 +2,13 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import chain
 from pathlib import PurePosixPath
 from typing import Final
 
-from forge.frozen import Frozen
 from forge.plan.objects import FILE, ObjectRef, StepOutput
 from forge.plan.resources import ServiceResource
 from forge.plan.runtimes import traits_of
-from forge.plan.values import Change, Key, Observed, Recorded, Verb
+from forge.plan.values import Change, Key, Loss, Observed, Recorded, Verb
 
 _KINDS_WITH_DATA: Final = frozenset(
     {
@@ -23,31 +21,6 @@ _KINDS_WITH_DATA: Final = frozenset(
 _RENDERING_STEPS: Final = ("-template-file", "-kubeconfig")
 """The key suffixes of the steps whose output files the next `up` can generate again."""
 _SHOWN_FILES: Final = 3
-
-
-class Loss(Frozen):
-    """Data that a change deletes.
-
-    Attributes:
-        name: The name of the deleted resource, object or file, as in `Deletion`.
-        phrase: The text that the plan shows for the loss.
-        is_conditional: True if the data is lost only if a value that is computed during the run has changed.
-        layer_files: The paths of the lost files, if they are in a container's writable layer.
-        is_routine: True if `up` needs no `--delete-data` for it, as for a container's writable layer.
-        is_guess: True if the cluster is not running, so that only the run can tell whether the data goes.
-    """
-
-    name: str
-    phrase: str
-    is_conditional: bool = False
-    layer_files: tuple[str, ...] = ()
-    is_routine: bool = False
-    is_guess: bool = False
-
-    @property
-    def needs_consent(self) -> bool:
-        """Whether `up` refuses the whole plan for this loss. An uncertain one is refused during the run."""
-        return not (self.is_routine or self.is_conditional or self.is_guess)
 
 
 def holds_data(ref: ObjectRef) -> bool:
@@ -157,12 +130,4 @@ def with_losses(
             named = {loss.name for loss in losses}
             refused = [name for name in recorded[key].refused if name not in named]
             losses.extend(Loss(name, f"may delete {name}", is_conditional=True) for name in refused)
-        yield replace(
-            change,
-            data_loss=", and ".join(dict.fromkeys(loss.phrase for loss in losses)),
-            lost=tuple(loss.name for loss in losses),
-            is_loss_conditional=bool(losses) and all(loss.is_conditional for loss in losses),
-            layer_files=tuple(chain.from_iterable(loss.layer_files for loss in losses)),
-            routine_losses=tuple(loss.name for loss in losses if loss.is_routine),
-            needs_consent=any(loss.needs_consent for loss in losses),
-        )
+        yield replace(change, losses=tuple(losses))

@@ -7,7 +7,6 @@ from dataclasses import replace
 from forge import delete
 from forge.errors import ForgeError
 from forge.plan.data_safety import losses
-from forge.plan.data_safety.losses import Loss
 from forge.plan.data_safety.ownership import annotation, is_owned
 from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.kube import Kube
@@ -15,7 +14,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
-from forge.plan.values import Key, Owner, Recorded
+from forge.plan.values import Key, Loss, Owner, Recorded
 from forge.stack.expand import rendered_so_far
 from forge.stack.file_ownership import is_users
 from forge.stack.objects.cluster_view import ClusterView

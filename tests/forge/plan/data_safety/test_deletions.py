@@ -1,7 +1,5 @@
 """Which changes lose data, and which commands may make them. No lab runs."""
 
-from dataclasses import replace
-
 import pytest
 
 from forge.errors import ForgeError
@@ -16,7 +14,6 @@ from forge.plan.data_safety.deletion_policy import (
     Deletion,
     DeletionPolicy,
 )
-from forge.plan.data_safety.losses import Loss
 from forge.plan.objects import FILE, UNDO, ObjectRef, StepOutput
 from forge.plan.services import volumes as data
 from forge.plan.values import (
@@ -24,6 +21,7 @@ from forge.plan.values import (
     Change,
     Desired,
     Key,
+    Loss,
     Observed,
     Owner,
     Phase,
@@ -37,8 +35,11 @@ OWNER = Owner("lab", "m")
 DB = Key("service", "db")
 CLUSTER = Key("cluster", "east")
 VOLUME = Key("volume", "rows")
-LOSING = Change(Verb.REPLACE, DB, "", "deletes rows", lost=("service/db",), needs_consent=True)
 OTHER_COMMANDS = ("start", "volume resize")
+
+
+def losing(**traits):
+    return Change(Verb.REPLACE, DB, "", (Loss("service/db", "deletes rows", **traits),))
 
 
 def answer(ask, *arguments):
@@ -54,9 +55,9 @@ def answer(ask, *arguments):
     ("change", "refusing"),
     [
         (Change(Verb.REPLACE, DB, ""), []),
-        (LOSING, [UP, SAVE, *OTHER_COMMANDS]),
-        (replace(LOSING, layer_files=("/log",), needs_consent=False), OTHER_COMMANDS),
-        (replace(LOSING, is_loss_conditional=True), []),
+        (losing(), [UP, SAVE, *OTHER_COMMANDS]),
+        (losing(layer_files=("/log",), is_routine=True), OTHER_COMMANDS),
+        (losing(is_conditional=True), []),
     ],
 )
 def test_which_commands_may_run_a_plan(command, change, refusing):
@@ -78,7 +79,7 @@ def test_which_commands_may_run_a_plan(command, change, refusing):
     ],
 )
 def test_each_deletion_is_checked_against_the_plan(command, name, fields, expected):
-    plan = Plan("lab", "docker", (Action(replace(LOSING, is_loss_conditional=True)),))
+    plan = Plan("lab", "docker", (Action(losing(is_conditional=True)),))
     policy = DeletionPolicy(command, deletes_data=command == UP).admit(plan)
     deletion = Deletion(name, **{"is_ours": True, "holds_data": True, **fields})
     assert expected in answer(policy.check, deletion)
@@ -154,7 +155,8 @@ def test_what_a_plan_announces(verb, key, live, refused, found, lost, is_conditi
     observed = {key: Observed(key, OWNER, "", Phase.PRESENT, **live)}
     recorded = {key: Recorded(key, RecordPhase.CREATED, refused=refused)}
     (change,) = losses.with_losses([Change(verb, key, "")], observed, recorded, {key: found})
-    assert (change.lost, bool(change.data_loss), change.is_loss_conditional) == (
+    names = tuple(loss.name for loss in change.losses)
+    assert (names, bool(change.data_loss), bool(names) and not change.has_certain_loss) == (
         lost,
         bool(lost),
         is_conditional,
