@@ -232,8 +232,10 @@ def _drift(
         is_modified = live.fingerprint is None and live.phase is Phase.BROKEN
         applied = recorded.fingerprint if is_modified and recorded else live.fingerprint
         # A template cannot read the address of a stopped cluster, which is no edit.
-        is_unknown = not desired.fingerprint and live.phase is Phase.STOPPED
-        if applied != desired.fingerprint and not is_unknown:
+        if not desired.fingerprint:
+            if applied != "" and live.phase is not Phase.STOPPED:
+                found.append("reads a value that only `up` can find")
+        elif applied != desired.fingerprint:
             found.append("configuration differs from forge.yaml")
     is_built = desired is not None and not desired.owned and desired.in_place and live is not None
     if is_built and live and desired and recorded and recorded.fingerprint != desired.fingerprint:
