@@ -29,6 +29,7 @@ EXEMPT = {
     "app/clusters.py:unmerge": "Forge's own list of merged kubeconfigs",
     "app/environments.py:remove_orphans": "`gc`, which has no plan",
     "app/state_cleanup.py:delete_state": "Forge's own files, at the end of `down`",
+    "app/reconcile/failure_log.py:save_failures": "Forge's own copy of an earlier error",
     "app/reconcile/executor.py:_remove": "a kind's `remove`, which this test covers",
     "cli/fault_run.py:_clear_report": "the files of an earlier sweep or drill",
     "spec/images.py": "a list",
