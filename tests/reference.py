@@ -85,6 +85,7 @@ VARIABLES = {
         "FORGE_NODE": "Set by Forge for an `exec` step with `nodes`: the name of the node.",
         "FORGE_CAPTURED": "Set by Forge for the `unless` and `undo` of an `exec` step: what it captured.",
         "PRAXIS_FORGE_ID": "Set by Forge to recognise the processes of an embedded lab.",
+        "FORGE_ENGINE_CALL": "Set by Forge to recognise the `docker` or `podman` process of one call.",
     },
     "grid-e2e": {"PROBE_SECRETS": "Set by grid-e2e in its probe pods: the directory of mounted Secrets."},
     "praxis-edge": {
