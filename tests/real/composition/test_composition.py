@@ -90,14 +90,24 @@ def play(rng, kinds, new_lab):
         fresh = new_lab()
         fresh.write(steps, inputs)
         fresh.forge("up")
-        assert lab.snapshot() == (expected := fresh.snapshot())
+        expected = fresh.snapshot()
+        assert without_others_keys(lab.snapshot(), expected) == expected
     script = new_lab()
     script.run_as_script(steps, inputs)
     assert expected == script.snapshot()
     lab.forge("down")
-    assert lab.snapshot() == {
-        f"{cluster} configmap/foreign": {"data": FOREIGN, "labels": {}} for cluster in ("hub", "spoke")
-    }
+    left = {f"{cluster} configmap/foreign": {"data": FOREIGN, "labels": {}} for cluster in ("hub", "spoke")}
+    assert without_others_keys(lab.snapshot(), left) == left
+
+
+def without_others_keys(found, expected):
+    """A key that was set by hand is no longer the lab's, so it stays when the lab stops setting it."""
+    for name in found.keys() & expected.keys():
+        data = found[name].get("data", {})
+        for key in data.keys() - expected[name].get("data", {}).keys():
+            if data[key] == "hand":
+                del data[key]
+    return found
 
 
 def edit(lab, steps, rng, kinds):
