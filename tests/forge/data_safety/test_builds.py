@@ -120,3 +120,9 @@ def test_an_additional_context_stops_a_build_only_if_it_copies_the_state(engine,
         built(engine, project, "RUN --mount=from=repo,target=/src cp -r /src /app", **mounted)
     (project / ".dockerignore").write_text("**/.forge\nmy*\nci-state")
     assert copy(".").intersection(FILES) == {ENV, "app.json"}
+
+
+@pytest.mark.parametrize("engine", ["buildkit"], indirect=True)
+def test_the_engine_builds_whichever_builder_the_user_has_selected(engine, project, monkeypatch):
+    monkeypatch.setenv("BUILDX_BUILDER", "elsewhere")
+    assert "app.json" in built(engine, project, ALL)
