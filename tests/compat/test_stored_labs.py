@@ -71,10 +71,11 @@ def test_the_records_of_a_lab_keep_every_field(state_dir):
     (edit,) = state.resources[Key("step", "dev/app/02-exec")].edits
     assert (edit.ref.uid, edit.paths, edit.digest) == ("uid-of-web", (("spec", "replicas"),), "digest")
     assert state.resources[Key("step", "dev/app/03-wait")].lasting == ("uid-of-db",)
-    stored = json.loads((state_dir / "state.json").read_text()) | {"version": VERSION}
-    for record in stored["resources"].values():
-        record["mayHaveOldHash"] = True
-    assert to_json(state) == stored
+    stored = json.loads((state_dir / "state.json").read_text())
+    if stored["version"] < 4:
+        for record in stored["resources"].values():
+            record["mayHaveOldHash"] = True
+    assert to_json(state) == stored | {"version": VERSION}
 
     overrides = read_overrides(state_dir)
     flags = overrides.compose
@@ -92,9 +93,13 @@ WRITE_ATTACHMENT = """
 import sys
 from pathlib import Path
 from forge.plan.attachment import Attachment
-from forge.plan.faults import Fault, FaultMode
 from forge.plan.objects import ObjectRef
-from forge.plan.pod_traffic import PodPlace, PodTraffic
+try:
+    from forge.plan.faults.pod_traffic import PodPlace, PodTraffic
+    from forge.plan.faults.records import Fault, FaultMode
+except ImportError:  # before 0.13.0
+    from forge.plan.faults import Fault, FaultMode
+    from forge.plan.pod_traffic import PodPlace, PodTraffic
 from forge.state import attachments
 from forge.state.model import State
 from forge.state.store import StateStore

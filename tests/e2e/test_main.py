@@ -70,7 +70,7 @@ def test_an_interrupted_run_fails_although_its_scenarios_passed(is_interrupted, 
     cancel = threading.Event()
     if is_interrupted:
         cancel.set()
-    lab = SimpleNamespace(name="lab", api=SimpleNamespace(runtime="embedded"), publishers=set())
+    lab = SimpleNamespace(api=SimpleNamespace(runtime="embedded", environment="lab"), publishers=set())
     job = _Job(lambda _: (), keep=False, verbose=False, out=tmp_path, bounds={})
     result = _run_scenarios(lab, job, lambda *_: None, cancel)
     write(replace(result, records=(record(),)), tmp_path)

@@ -30,7 +30,7 @@ class DockerIgnore(Frozen):
 
     def excludes(self, path: str) -> bool:
         """Return True if the rules exclude *path*, which is relative to the build context."""
-        return bool(path) and _matcher(self.rules).matches(path)
+        return bool(path and self.rules) and _matcher(self.rules).matches(path)
 
     def excludes_tree(self, folder: str) -> bool:
         """Whether *folder* is excluded and no later `!` pattern can match anything in it."""

@@ -88,7 +88,7 @@ def test_which_containers_clusters_and_networks_go_with_an_orphan(monkeypatch, l
     container = SimpleNamespace(
         id="web", name="web", labels=labels, volumes={}, mount_sources={}, image_volumes=()
     )
-    node = SimpleNamespace(id="node", cluster="dev", networks=["net"])
+    node = nodes.Node("node", "dev-node", "dev", "control-plane", "running", ("net",))
     engine = SimpleNamespace(
         containers=lambda _: [container],
         networks=lambda: [SimpleNamespace(id="net", name="net", labels=labels)],

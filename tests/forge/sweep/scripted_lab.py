@@ -99,6 +99,7 @@ class ScriptedLab:
         self.traffic = VirtualTraffic()
         self.facts = LabFacts([Service(name=name, image="app") for name in "ab"])
         self.survey = LabSurvey()
+        self.located = SimpleNamespace(store=SimpleNamespace(read=lambda: None))
         self.effects = []
         self.row = status_row()
         self.completed = set()

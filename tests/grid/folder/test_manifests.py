@@ -76,7 +76,9 @@ def test_a_cap_may_be_an_explicit_null(cap):
 def test_every_rule_of_the_crds_is_checked():
     def messages(schema):
         if isinstance(schema, dict):
-            yield from (rule["message"] for rule in schema.get("x-kubernetes-validations", ()))
+            # A rule with `oldSelf` spares stored objects, and a site's files count as stored.
+            rules = schema.get("x-kubernetes-validations", ())
+            yield from (rule["message"] for rule in rules if "oldSelf" not in rule["rule"])
             schema = list(schema.values())
         for inner in schema if isinstance(schema, list) else ():
             yield from messages(inner)
