@@ -297,6 +297,13 @@ class StepType(BaseStep):
     def patched_objects(self, view: ObjectLookup) -> list[ObjectRef]:
         return []
 
+    def patched_resource(self) -> str:
+        """Return the `kind/name` that the step patches, as written, or ""."""
+        return ""
+
+    def appends_to_lists(self) -> bool:
+        return False
+
     def patch_previews(self, view: ObjectLookup, kube: Kube) -> Iterable[tuple[Object, Object]]:
         """Return each object that the step patches, as it is and as it would be."""
         return ()

@@ -14,6 +14,9 @@ from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.rules.template_uses import LeafUse, Scope, StackInstance, in_stack, render_static
 
+_COPIED_KINDS = dict.fromkeys(("cm", "configmap", "configmaps"), "configmap")
+_COPIED_KINDS |= dict.fromkeys(("secret", "secrets"), "secret")
+"""The step type that copies a kind, by each of kubectl's names for that kind."""
 _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 
 
@@ -157,7 +160,7 @@ def file_links(leaves: Iterable[LeafUse], writers: Writers) -> Iterator[Link]:
 
 
 def copy_links(leaves: Sequence[LeafUse]) -> Iterator[tuple[LeafUse, str, list[StepId]]]:
-    """Yield each step with `from`, the cluster that it copies from, and the steps that may make its source.
+    """Yield each step with `from`, its source's cluster, and the steps that may make or patch that source.
 
     A source that a manifest, a chart or a controller makes has no known step. The copy then polls for it.
     """
@@ -170,7 +173,9 @@ def copy_links(leaves: Sequence[LeafUse]) -> Iterator[tuple[LeafUse, str, list[S
         return
     makers: dict[object, list[StepId]] = {}
     for leaf in leaves:
-        makers.setdefault((leaf.instance.cluster, named(leaf)), []).append(step_at(leaf.instance, leaf.path))
+        kind, _, name = leaf.step.patched_resource().partition("/")
+        made = (_COPIED_KINDS.get(kind.lower(), ""), render_static(name, leaf.scope)) if name else named(leaf)
+        makers.setdefault((leaf.instance.cluster, made), []).append(step_at(leaf.instance, leaf.path))
     for leaf, origin in copies:
         own = step_at(leaf.instance, leaf.path)
         cluster = render_static(origin.cluster or own.cluster, leaf.scope) or own.cluster

@@ -13,6 +13,7 @@ from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.objects.inventory import identities
 from forge.stack.order.flatten import keys_before
 from forge.stack.patches import saved, tracking
+from forge.stack.patches.json_patch import appends
 from forge.stack.task import StepResult
 
 
@@ -44,7 +45,14 @@ class PatchKeeper:
         applied = identities(self._applied_objects())
         if is_edited:
             later = [output for output in self._all if output not in self._earlier]
+            later.reverse()
             tracking.lift_from(applied, later, kube, files)
+            # What later patches have appended must again follow the items of this one.
+            if any(leaf.appends_to_lists() for leaf in self._resource.step.leaves()):
+                appending = [
+                    one for one in later if (patch := saved.load(one, files)) and appends(patch.body)
+                ]
+                tracking.lift_from(identities(self._view.patched_by(self._resource)), appending, kube, files)
         among = (
             None if self._may_change_anything else applied | identities(self._view.patched_by(self._resource))
         )

@@ -11,6 +11,7 @@ from forge.threads import IMPORT_LOCK
 type Operation = Mapping[str, Any]
 
 _WITH_VALUE = ("add", "replace", "test")
+_QUANTITIES = ("limits", "requests", "sizeLimit", "divisor")
 _MAPPINGS = ("data", "stringData", "binaryData", "labels", "annotations")
 """The fields whose keys may be numbers, which are then no indexes."""
 
@@ -32,6 +33,11 @@ def mistake_in(operation: Operation) -> tuple[str, str] | None:
         help_ = "replace the whole list, or write a mapping with `$patch: delete` on the item"
         return "removing by index would remove another item at each `up`", help_
     return None
+
+
+def appends(patch: Any) -> bool:
+    """Whether a patch adds to the end of a list, so that its result depends on the patches before it."""
+    return isinstance(patch, list) and any(one["op"] == "add" and one["path"].endswith("/-") for one in patch)
 
 
 def needed_operations(operations: Sequence[Operation], live: Object) -> list[Operation]:
@@ -66,11 +72,25 @@ def needed_operations(operations: Sequence[Operation], live: Object) -> list[Ope
     return needed if is_broken or patched != live else []
 
 
+def first_failure(operations: Sequence[Operation], live: Object) -> str:
+    """Name the first operation that does not fit the object, without its value, or return ""."""
+    with IMPORT_LOCK:
+        import jsonpatch
+        from jsonpointer import JsonPointerException
+
+    for operation in operations:
+        try:
+            live = jsonpatch.apply_patch(live, [operation])
+        except jsonpatch.JsonPatchException, JsonPointerException, TypeError:
+            return f"`{operation['op']}` of {operation['path']} does not fit the object"
+    return ""
+
+
 def _groups(operations: Sequence[Operation]) -> Iterator[list[Operation]]:
     """Yield the operations one by one, except that a flag and the value appended after it go together."""
     group: list[Operation] = []
     for operation in operations:
-        if group and not _is_value_of(group[-1], operation):
+        if group and not _appends_value(group[-1], operation):
             yield group
             group = []
         group.append(operation)
@@ -78,12 +98,16 @@ def _groups(operations: Sequence[Operation]) -> Iterator[list[Operation]]:
         yield group
 
 
-def _is_value_of(flag: Operation, value: Operation) -> bool:
+def _appends_value(flag: Operation, value: Operation) -> bool:
     if not (
         flag["op"] == value["op"] == "add" and flag["path"] == value["path"] and flag["path"].endswith("/-")
     ):
         return False
-    name, text = flag["value"], value["value"]
+    return is_value_of(flag["value"], value["value"])
+
+
+def is_value_of(name: Any, text: Any) -> bool:
+    """Whether two neighbours in a list are a flag and its value, as in `--level 2`."""
     if not (isinstance(name, str) and isinstance(text, str)):
         return False
     return name.startswith("-") and "=" not in name and not text.startswith("-")
@@ -97,7 +121,25 @@ def _holds(items: Sequence[Any], values: Sequence[Any]) -> bool:
 def _covers(stored: Any, written: Any) -> bool:
     """Whether a stored value is the written one, apart from defaults that the server has added or dropped."""
     if isinstance(stored, dict) and isinstance(written, dict):
-        return all(_covers(stored[key], one) if key in stored else not one for key, one in written.items())
+        return all(_has_field(stored, key, one) for key, one in written.items())
     if isinstance(stored, list) and isinstance(written, list):
         return len(stored) == len(written) and all(map(_covers, stored, written, strict=True))
     return bool(stored == written)
+
+
+def _has_field(stored: Mapping[str, Any], key: str, written: Any) -> bool:
+    if key not in stored:
+        return not written
+    if key in _QUANTITIES:  # the server stores 0.5 as 500m
+        with suppress(ValueError):
+            return _covers(_amounts(stored[key]), _amounts(written))
+    return _covers(stored[key], written)
+
+
+def _amounts(value: Any) -> Any:
+    with IMPORT_LOCK:
+        from kubernetes.utils.quantity import parse_quantity
+
+    if isinstance(value, dict):
+        return {key: _amounts(one) for key, one in value.items()}
+    return parse_quantity(str(value))

@@ -1,7 +1,8 @@
 """Work out which fields a patch changes in an object, and put their earlier values back. No I/O.
 
 A path has a key for each mapping. In a list it has `{"name": NAME}` if the items have distinct names, and
-`{"item": VALUE}` for an item that was added to any other list. None stands for a missing field.
+`{"items": [...]}` for an item that was added to any other list, or for a flag with its value. None stands for
+a missing field.
 """
 
 import copy
@@ -10,6 +11,7 @@ from typing import Any
 
 from forge.frozen import Frozen
 from forge.plan.objects import Object
+from forge.stack.patches.json_patch import is_value_of
 
 type Segment = str | dict[str, Any]
 
@@ -47,7 +49,7 @@ def overwrites(before: Any, after: Any, path: Sequence[Segment] = ()) -> Iterato
             else:
                 yield Overwrite([*path, {"name": name}], old[name], None, position)
     elif added := _added_items(before, after):
-        yield from (Overwrite([*path, {"item": item}], None, item) for item in added)
+        yield from (Overwrite([*path, {"items": run}], None, run) for run in _runs(added))
     else:
         yield Overwrite(list(path), before, after)
 
@@ -99,7 +101,18 @@ def _added_items(before: Any, after: Any) -> list[Any]:
     return added if kept == len(before) else []
 
 
-def _key(parent: Any, segment: Segment) -> str | int | None:
+def _runs(items: Iterable[Any]) -> list[list[Any]]:
+    """Keep each flag with its value, because a value such as `true` may also follow another flag."""
+    runs: list[list[Any]] = []
+    for item in items:
+        if runs and is_value_of(runs[-1][-1], item):
+            runs[-1].append(item)
+        else:
+            runs.append([item])
+    return runs
+
+
+def _key(parent: Any, segment: Segment) -> str | int | slice | None:
     if isinstance(segment, str):
         return segment if isinstance(parent, dict) and segment in parent else None
     if not isinstance(parent, list):
@@ -107,8 +120,8 @@ def _key(parent: Any, segment: Segment) -> str | int | None:
     # An added item may equal an earlier one, as a repeated flag does, so the search begins at the end.
     for index in reversed(range(len(parent))):
         item = parent[index]
-        if "item" in segment and item == segment["item"]:
-            return index
+        if "items" in segment and parent[index : index + len(segment["items"])] == segment["items"]:
+            return slice(index, index + len(segment["items"]))
         if "name" in segment and isinstance(item, dict) and item.get("name") == segment["name"]:
             return index
     return None

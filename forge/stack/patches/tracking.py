@@ -33,7 +33,7 @@ def note_originals(
     for change in changes:
         covering = [one for one in entry.overwrites if list(change.path[: len(one.path)]) == list(one.path)]
         if not covering:
-            is_item = isinstance(change.path[-1], dict) and "item" in change.path[-1]
+            is_item = isinstance(change.path[-1], dict) and "items" in change.path[-1]
             entry.overwrites.append(
                 change if is_item else replace(change, old=value_at(original, change.path))
             )

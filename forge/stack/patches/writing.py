@@ -13,7 +13,7 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
 from forge.stack.objects.handover import HELM_MANAGER
 from forge.stack.objects.string_data import without_quoted_secrets
-from forge.stack.patches.json_patch import needed_operations
+from forge.stack.patches.json_patch import first_failure, needed_operations
 from forge.stack.patches.overwrites import Overwrite, overwrites, patchable, restored
 
 MANAGER = "praxis-forge-patch"
@@ -91,7 +91,9 @@ def _send(kube: Kube, live: Object, change: Object | Sequence[Any], *, dry_run: 
     try:
         return kube.patch_as(ObjectRef.of(live), change, MANAGER, dry_run=dry_run)
     except OperationFailed as error:
-        error.why = without_quoted_secrets(error.why)
+        # The server does not say which operation of a JSON patch has failed.
+        failure = "" if isinstance(change, dict) else first_failure(change, live)
+        error.why = failure or without_quoted_secrets(error.why)
         raise
 
 

@@ -16,7 +16,7 @@ from forge.spec.typed_values import for_patch
 from forge.stack.inputs import StepInput
 from forge.stack.objects.other_labs import other_lab, taken
 from forge.stack.patches import saved, tracking
-from forge.stack.patches.json_patch import mistake_in
+from forge.stack.patches.json_patch import appends, mistake_in
 from forge.stack.patches.overwrites import Overwrite
 from forge.stack.patches.saved import PatchedObject, SavedPatch
 from forge.stack.patches.writing import preview, write_patch
@@ -139,6 +139,12 @@ class PatchStep(RunnableStep):
 
     def patch_previews(self, view: ObjectLookup, kube: Kube) -> Iterable[tuple[Object, Object]]:
         return [(live, preview(kube, live, self.patch)) for live in self._matches(view)]
+
+    def patched_resource(self) -> str:
+        return self.resource
+
+    def appends_to_lists(self) -> bool:
+        return appends(self.patch)
 
     def may_be_edited(self) -> bool:
         return True

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.stack.patches.json_patch import needed_operations
+from forge.stack.patches.json_patch import first_failure, needed_operations
 from forge.stack.patches.overwrites import overwrites, restored
 from tests.forge.spec.reading import problems
 
@@ -36,6 +36,24 @@ def test_a_json_patch_does_its_work_once(operations, changed):
     patched = jsonpatch.apply_patch(LIVE, needed_operations(operations, LIVE))
     assert patched == LIVE | changed
     assert needed_operations(operations, patched) == []
+
+
+@pytest.mark.parametrize(("written", "is_held"), [(0.5, True), ("0.5", True), ("500m", True), (1, False)])
+def test_a_quantity_is_held_in_any_spelling(written, is_held):
+    def sidecar(cpu):
+        return {"name": "side", "resources": {"limits": {"cpu": cpu}}}
+
+    needed = needed_operations(add("/containers/-", sidecar(written)), {"containers": [sidecar("500m")]})
+    assert (needed == []) is is_held
+
+
+@pytest.mark.parametrize(
+    ("added", "later"),
+    [("--a true", "--b true"), ("--a true --b true", "--c true"), ("--a", "--b true")],
+)
+def test_a_flag_is_taken_back_with_its_own_value(added, later):
+    changes = list(overwrites({"args": ["true"]}, {"args": ["true", *added.split()]}))
+    assert restored({"args": f"true {added} {later}".split()}, changes) == {"args": ["true", *later.split()]}
 
 
 @pytest.mark.parametrize(
@@ -82,3 +100,9 @@ def test_taking_a_patch_back_gives_the_original(before, after):
 )  # fmt: skip
 def test_what_others_have_changed_since_stays(before, after, later, left):
     assert restored(later, overwrites(before, after)) == left
+
+
+def test_a_failed_operation_is_named_without_its_value():
+    operations = [*add("/size", 2), {"op": "test", "path": "/size", "value": "hazel"}]
+    assert first_failure(operations[:1], LIVE) == ""
+    assert first_failure(operations, LIVE) == "`test` of /size does not fit the object"

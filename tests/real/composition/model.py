@@ -95,6 +95,13 @@ def _patch(rng, step_id):
             ),
             (workload, [{"op": "replace", "path": f"{container}/image", "value": f"app:{step_id}"}]),
             (workload, [{"op": "add", "path": f"{container}/args/-", "value": f"--{step_id}"}]),
+            (
+                workload,
+                [
+                    {"op": "add", "path": f"{container}/args/-", "value": word}
+                    for word in (f"--{step_id}", "true")
+                ],
+            ),
             ("namespace/LAB-x", {"metadata": {"labels": {"p": step_id}}}),
         ]
     )

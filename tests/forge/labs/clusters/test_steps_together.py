@@ -151,3 +151,36 @@ def test_a_failed_wait_explains_itself_in_the_error_and_the_bundle(forge, tmp_pa
     assert "FG0736" in (tmp_path / "bundle/logs/up.failed.log").read_text()
     saved = (tmp_path / "bundle/clusters/hub/custom-resources/doors.lab.test.json").read_text()
     assert [word in saved for word in ("it is stuck", "walnut", "hazel")] == [True, False, False]
+
+
+def test_appended_arguments_keep_the_order_of_their_steps(forge):
+    def up_with(*flags):
+        steps = [{"type": "deployment", "name": "web", "image": "none", "args": ["run"], "replicas": 0}]
+        for flag in flags:
+            path = "/spec/template/spec/containers/0/args/-"
+            patch = [{"op": "add", "path": path, "value": word} for word in (flag, "true")]
+            steps.append({"type": "patch", "resource": "deploy/web", "patch": patch})
+        write(forge, steps, [])
+        forge("up")
+        return kubectl(forge, "hub", "get", "deploy/web", "-ojsonpath={..args[*]}")
+
+    assert up_with("--a", "--b") == "run --a true --b true"
+    assert up_with("--c", "--b") == "run --c true --b true"
+    assert up_with("--d", "--c", "--b") == "run --d true --c true --b true"
+    assert up_with("--b") == "run --b true"
+
+
+def test_a_copy_waits_for_the_patch_of_its_source(forge):
+    hub = [
+        {"type": "configmap", "name": "join", "data": {"token": "placeholder"}},
+        {"type": "exec", "command": ["sleep", "1"]},
+        {"type": "patch", "resource": "cm/join", "patch": {"data": {"token": "real"}}},
+    ]
+    read = "kubectl get cm join -o jsonpath={.data.token} >>seen"
+    spoke = [
+        {"type": "configmap", "name": "join", "from": {"cluster": "hub"}},
+        {"type": "exec", "command": ["sh", "-c", read]},
+    ]
+    write(forge, hub, spoke)
+    forge("up")
+    assert (forge.folder / "seen").read_text() == "real"
