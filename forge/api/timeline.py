@@ -247,6 +247,8 @@ class Timeline:
             has_traffic = bool(self.requests_since(span.at))
             # Only Linux shows whether a connection was used.
             may_be_used = (span.name, span.at) in self._bypassed or sys.platform != "linux"
+            if watch := self._watches.get(span.name):
+                may_be_used |= watch.has_closed_one()
             if has_traffic or has_failed or may_be_used:
                 self.events.append(TimelineEvent(time.time(), NOTE, span.spared_client))
                 self.warn("" if has_traffic else span.spared_client)

@@ -6,11 +6,11 @@ from contextlib import suppress
 from pathlib import Path, PurePath
 
 from forge import atomic
-from forge.host.embedded.mounted_files import save_mounted_files
 from forge.stack.exec import undo
 from forge.state import activity
 from forge.state.overrides import BEFORE_TESTS_FILE, OVERRIDES_FILE, forget_compose_flags
 from forge.state.store import CAPTURES, StateStore
+from forge.threads import IMPORT_LOCK
 
 APPLIED_SCRIPTS = "cache/applied-scripts.json"
 """The record of the migrations that a lab's data has run, which stays with that data."""
@@ -66,6 +66,9 @@ def delete_state(store: StateStore, kept: Collection[str], *, has_kept_data: boo
     """
     for path in runtime_entries(store, kept):
         if path.is_dir() and not path.is_symlink():
+            with IMPORT_LOCK:
+                from forge.host.embedded.mounted_files import save_mounted_files
+
             save_mounted_files(path)
             shutil.rmtree(path, ignore_errors=True)
         else:

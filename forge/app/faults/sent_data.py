@@ -52,6 +52,10 @@ class SendWatch:
         finally:
             self._known |= _connections(read_socket_table()) - before
 
+    def has_closed_one(self) -> bool:
+        """Whether this process has closed an older connection, whose packets can no longer be counted."""
+        return bool(self._packets.keys() - _data_packets().keys())
+
     def read(self) -> SentData:
         packets = _data_packets()
         sent = {ends[1] for ends, count in packets.items() if count > self._packets.get(ends, 0)}

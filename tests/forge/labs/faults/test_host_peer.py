@@ -243,6 +243,13 @@ def test_a_block_fails_if_the_test_has_sent_data_past_its_fault(lab, way):
     assert lab.fault.active() == ()
 
 
+def test_a_connection_that_was_closed_during_the_fault_gets_a_warning(lab, caplog):
+    held = connect(tuple(lab.address("db")))
+    with lab.fault.partition("db"), held:
+        round_trip_s(held)
+    assert "not affected" in caplog.text
+
+
 def test_a_test_that_has_only_seeded_the_target_passes(lab, caplog):
     with connect(tuple(lab.address("db"))) as seeding:
         round_trip_s(seeding)

@@ -26,6 +26,7 @@ SERVICE = {
     "healthCheck": {"type": "tcp", "port": 7000, "interval": "200ms", "retries": 300},
 }
 WAYS = ("open", "connect", "blocking", "connected-udp", "sendto", "sendmsg", "sendmmsg")
+OTHERS = ("n2", "n3")  # a fault without peers would fail a test that steers n1 from this machine
 ECHOES = tuple(way for way in WAYS if way != "connect")
 
 
@@ -81,7 +82,7 @@ def peers(tmp_path_factory):
 def test_a_partition_cuts_open_and_new_traffic_and_heals(peers):
     peers.times("n1", "n2")
     peers.times("n2", "n1")
-    with peers.lab.fault.partition("n1"):
+    with peers.lab.fault.partition("n1", peers=OTHERS):
         assert peers.is_cut("n1", "n2")
         assert peers.is_cut("n2", "n1")
         assert peers.is_cut("n3", "n1")
@@ -115,18 +116,18 @@ def test_a_partition_outlasts_restarts_of_both_sides(peers):
 
 def test_a_delay_reaches_open_connections_and_an_inner_one_gives_way_again(peers):
     peers.times("n1", "n2")
-    with peers.lab.fault.delay("n1", by="150ms") as outer:
-        with peers.lab.fault.delay("n1", by="1ms"):
+    with peers.lab.fault.delay("n1", peers=OTHERS, by="150ms") as outer:
+        with peers.lab.fault.delay("n1", peers=OTHERS, by="1ms"):
             pass
         assert peers.lab.fault.active() == outer.faults
         assert min(peers.times("n1", "n2", ECHOES)) >= 0.3
 
 
 def test_loss_drops_a_share_of_the_datagrams_and_no_byte_of_a_stream(peers):
-    with peers.lab.fault.loss("n1", percent=50, direction="out"):
+    with peers.lab.fault.loss("n1", peers=OTHERS, percent=50, direction="out"):
         answer = peers.tries("n1", "n2", 4, ["count"])["count"]
     assert 15 <= int(answer.split()[1]) <= 85
-    with peers.lab.fault.loss("n1", percent=10):
+    with peers.lab.fault.loss("n1", peers=OTHERS, percent=10):
         peers.times("n1", "n2", ["open", "blocking"])
 
 
