@@ -68,7 +68,8 @@ class PriceList:
     """The prices of one model at one upstream. They are unknown if none are configured or published.
 
     Attributes:
-        typed: The prices in the configuration, under the names of `Price`. Each replaces one standard rate.
+        typed: The prices in the configuration, under the names of `Price`. Each replaces one standard rate,
+            and scales that rate for long prompts and other tiers.
         listing: The published prices; None if there are none.
     """
 
@@ -141,20 +142,22 @@ class PriceList:
     def describe(self, wall: float) -> str:
         """Return the standard prices at the Unix time *wall* as text, with those for long prompts."""
         shorter = self.rates(0, wall)
-        parts = [self._describe_rates(shorter)]
+        parts = [self._describe_rates(0, wall)]
         for start in self.long_context_starts:
             longer = self.rates(start + 1, wall)
             if longer != shorter:
-                parts.append(f"above {start:,} prompt tokens: {self._describe_rates(longer)}")
+                parts.append(f"above {start:,} prompt tokens: {self._describe_rates(start + 1, wall)}")
             shorter = longer
         return "; ".join(parts)
 
-    def _describe_rates(self, rates: Rates) -> str:
-        """Return *rates* as text, with those of tokens in USD per million."""
+    def _describe_rates(self, prompt_tokens: int, wall: float) -> str:
+        """Return the rates for a prompt of that length as text, with those of tokens in USD per million."""
+        rates = self.rates(prompt_tokens, wall)
+        listed = PriceList({}, self.listing).rates(prompt_tokens, wall)
         parts = []
         for name, unit in TEXT_UNITS.items():
             if unit in rates.per_unit:
-                source = " (yours)" if name in self.typed else ""
+                source = self._source(name, rates, listed)
                 parts.append(f"{name}_price {rates.per_unit[unit] * 1e6:g}{source}")
         for unit, usd in rates.per_unit.items():
             if not unit.endswith("_tokens"):
@@ -162,6 +165,18 @@ class PriceList:
             elif unit not in TEXT_UNITS.values():
                 parts.append(f"{unit} {usd * 1e6:g}")
         return ", ".join(parts) or "free"
+
+    def _source(self, name: str, rates: Rates, listed: Rates) -> str:
+        """Return a note on where the price *name* in *rates* comes from; empty if it is as *listed*."""
+        key = _KEYS[name]
+        rate, typed = rates.table.get(key), self.typed.get(name)
+        if typed is not None and (rate is None or float(rate) == typed):
+            return " (yours)"
+        if rate is None or rate == listed.table.get(key):
+            return ""
+        if typed:
+            return f" (yours times the listed {float(rate) / typed:g})"
+        return " (from your input_price)" if "input" in self.typed else " (as input_price)"
 
     def covers_long_writes(self, rates: Rates) -> bool:
         """Return whether writes to the one-hour prompt cache have a price in *rates*.
@@ -229,9 +244,11 @@ def _apply_typed(typed: dict[str, float], table: dict[str, Decimal], standard: d
     listed_input = table.get("input_mtok")
     for name, usd in typed.items():
         key, rate = _KEYS[name], Decimal(str(usd))
-        # A typed price names the standard rate, so a dearer tier stays dearer and a cheaper one cheaper.
-        if rate and key in table and table[key] != standard.get(key, table[key]):
-            rate = max(rate, table[key]) if table[key] > standard[key] else min(rate, table[key])
+        # A typed price names the standard rate. Other tiers and lengths keep their listed ratio to it.
+        if key in table and standard.get(key):
+            rate = rate * table[key] / standard[key]
+        elif rate and key in table and key in standard:  # there is no ratio to a listed 0
+            rate = max(rate, table[key])
         table[key] = rate
     if "input" in typed and listed_input:
         # After a discount, a cache must not cost more than the input, apart from its premium for writing.
