@@ -40,8 +40,8 @@ async def test_a_long_prompt_is_booked_at_its_tier_and_not_repriced_below_it(tmp
         await office.ask(path=b"/v1/messages")
     assert usd_by_tenant(tmp_path) == {"alice": pytest.approx(0.3 * 6 + 0.001 * 22.5)}
     booked = usd_by_tenant(tmp_path)
-    assert reprice(tmp_path) == 1
-    assert "long prompts cost more" in capfd.readouterr().err
+    assert reprice(tmp_path) == 0
+    assert "1.8225 USD were kept" in capfd.readouterr().out
     assert usd_by_tenant(tmp_path) == booked
 
 

@@ -104,7 +104,8 @@ def final_charges(
 
     text_price = prices.rates(reported.input_tokens + estimated.input_tokens, wall).text
     text_usd = reported.usd_at(text_price) + estimated.usd_at(text_price)
-    is_detailed = _has_details(meter, report.units, tier) or not math.isclose(cost.usd, text_usd)
+    is_long = text_price != prices.rates(0, wall).text  # daily totals would not show it
+    is_detailed = is_long or _has_details(meter, report.units, tier) or not math.isclose(cost.usd, text_usd)
     charges = {Basis.DETAILED_ESTIMATE if is_detailed else Basis.ESTIMATE: estimated}
     if meter.reported_usd is None:
         charges[Basis.DETAILED if is_detailed else Basis.TOKENS] = reported

@@ -112,13 +112,23 @@ def _recompute(key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceL
     needs_details = key.basis not in _PLAIN_TEXT or not _UNRECORDED_UNITS.isdisjoint(rates.per_unit)
     if not prices.is_known or (needs_details and prices.listing is not None):
         return None
-    if rates != prices.rates(charge.input_tokens, midnight):
+    if rates != prices.rates(charge.input_tokens, midnight) and _may_hide_long_prompts(charge, prices):
         raise _needs_total(f"long prompts cost more at {model!r}, and the file does not say which were long")
     if any(rates != prices.rates(0, midnight + offset) for offset in _HALF_HOURS_S):
         raise _needs_total(f"the prices of {model!r} depend on the hour, which the file does not keep")
     lacks_rate = charge.long_cache_write_tokens > 0 and not prices.covers_long_writes(rates)
     unpriced_requests = charge.unpriced_requests if needs_details or lacks_rate else 0
     return replace(charge, usd=charge.usd_at(rates.text), unpriced_requests=unpriced_requests)
+
+
+def _may_hide_long_prompts(charge: Charge, prices: PriceList) -> bool:
+    """Return whether standard rates could be too low for a *charge* for plain text.
+
+    A long prompt is booked as a detailed charge, unless it had no price. Releases up to 0.13.0 booked it as
+    plain text: at the long rate if a price was listed, and at the standard rate if both were typed.
+    """
+    is_typed = "input" in prices.typed and "output" in prices.typed
+    return not is_typed or charge.unpriced_requests > 0 or charge.usd <= ROUNDING_USD
 
 
 def _needs_total(why: str) -> UsageFileError:

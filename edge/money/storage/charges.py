@@ -42,7 +42,7 @@ class Basis(StrEnum):
 
     COST = "cost"  # the API reported the USD
     TOKENS = "tokens"  # the API reported the tokens
-    DETAILED = "detailed"  # the same, with media, a tier or tool calls, which the file does not keep
+    DETAILED = "detailed"  # the same, with media, a tier, a long prompt or tool calls, which are not kept
     ESTIMATE = "estimate"  # the gateway estimated the tokens
     DETAILED_ESTIMATE = "detailed_estimate"  # the same, with such details
     RUNNING = "running"  # an estimate for a request that runs, or ran when its gateway was killed

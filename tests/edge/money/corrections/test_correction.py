@@ -294,3 +294,12 @@ def test_upstreams_on_one_bill_take_one_total():
         east: Charge(usd=2.0),
         west: Charge(usd=6.0),
     }
+
+
+def test_a_mistyped_price_is_corrected_although_short_prompts_add_up_to_a_long_one():
+    prices = listed("claude-sonnet-4-5", "https://api.anthropic.com", input_price=3, output_price=15)
+    rule = at_prices({API: prices})
+    charges = {key(): Charge(250_000, 5000, usd=7.575), key(basis=Basis.DETAILED): Charge(250_000, usd=15.0)}
+    assert {each: charge.usd for each, charge in rule(charges).items()} == {key(): pytest.approx(0.825)}
+    with pytest.raises(UsageFileError, match="long prompts cost more"):
+        rule({key(): UNPRICED_TEXT})
