@@ -116,7 +116,7 @@ def test_what_an_upload_reserves(prices, path, micro_usd):
         pytest.param("unknown", STREAM, [TEXT | usage(cost=0.5), MORE], LEFT, {"cost": 500_000}, 0, id="a running cost without prices"),
         pytest.param("sonar", STREAM | SEARCH, [TEXT | usage(), MORE], LEFT, {"detailed": 13_100, "detailed_estimate": 650}, 0, id="one fee covers all"),
         pytest.param("sonar", {}, usage(), WHOLE, {"detailed": 13_100}, 0, id="tokens do not determine a fee"),
-        pytest.param("claude-sonnet-4-5", {}, usage(prompt_tokens=300_000), WHOLE, {"tokens": 1_802_250}, 0, id="a long prompt"),
+        pytest.param("claude-sonnet-4-5", {}, usage(prompt_tokens=300_000), WHOLE, {"detailed": 1_802_250}, 0, id="a long prompt"),
         pytest.param("sonar", {}, {"error": "dead"}, WHOLE, {}, 0, id="an error has no fee"),
         pytest.param("typed", {}, usage() | {"error": "dead"}, WHOLE, {"tokens": 3000}, 0, id="an error with a report"),
         pytest.param("sonar", {}, 504, Cause.TOTAL_TIMEOUT, {"detailed_estimate": 0}, 1, id="a timeout"),
