@@ -81,6 +81,9 @@ class TokenMeter(UsageReader):
         self._sent_at = 0.0
         self._paces: deque[float] | None = None
         self._first_event_at: float | None = None
+        self._work_began_at: float | None = None
+        self._bytes_at_first = 0
+        self._is_start_known = False
         self._last_event_at = 0.0
         self._timed_until = 0.0
         self._is_limit_binding = False
@@ -139,6 +142,34 @@ class TokenMeter(UsageReader):
             self.catch_up()
             if self.may_hide_reasoning:  # a summary comes after the reasoning that it sums up
                 self.hidden_s += silence_s
+        if self._work_began_at is None:
+            self._note_first_work(now)
+
+    def _note_first_work(self, now: float) -> None:
+        """Note whether the wait for the first token ends at *now*."""
+        self.catch_up()
+        if not self.has_shown_work:
+            return
+        self._work_began_at, self._bytes_at_first = now, self.shown_bytes
+        # Anthropic reports the prompt, and later opens an empty block when it begins to think.
+        if self.tokens is not None and not self.has_final_report and not self.shown_bytes:
+            self._is_start_known = True
+            self.hidden_s, self._timed_until = 0.0, now
+
+    def _pace(self, output: int, seconds: float) -> float:
+        """Return the tokens a second of a whole answer that took *seconds*, without its first wait.
+
+        That wait may have hidden reasoning, so the time after it is credited only with the text that it
+        showed, unless the API said when its work began.
+        """
+        overall = output / seconds
+        began_at = self._work_began_at
+        if began_at is None:
+            return overall
+        work_s = self._last_event_at - began_at
+        if not self._is_start_known:
+            output = min(output, (self.shown_bytes - self._bytes_at_first) // self.bytes_per_token)
+        return max(overall, output / work_s) if work_s >= _LEAST_SAMPLE_S else overall
 
     def begin_paid(self, request: Request, tariff: Tariff) -> dict[str, object]:
         """Prepare to meter an attempt that *tariff* bills, and return the request's JSON members.
@@ -304,7 +335,7 @@ class TokenMeter(UsageReader):
             seconds = (exchange.ended_at or 0.0) - self._sent_at
             is_sample = self._answers == 1 and tokens[1] >= _LEAST_SAMPLE and seconds >= _LEAST_SAMPLE_S
             if self._paces is not None and is_sample and not self.has_failed:
-                self._paces.append(tokens[1] / seconds)
+                self._paces.append(self._pace(tokens[1], seconds))
             self.estimated = 0 if tokens[0] else self._prompt, output or 0
             if self.is_batch:
                 self.estimated = self._rest_of_batch(tokens)

@@ -72,6 +72,8 @@ class UsageReader(BodyObserver):
     may_hide_reasoning: True before any output, and during a summary of reasoning. Needs `bytes_per_token`.
     hidden_s, summary_bytes: since the last report, the seconds in which reasoning may have been hidden, which
         a meter adds up, and the bytes of the summaries.
+    has_shown_work: True once the stream has had output, or has begun to reason. Needs `bytes_per_token`.
+    shown_bytes: the bytes of text in the whole stream, at least a token's for each event that has any.
     open_tool_calls: the tool calls that the stream has begun and not ended. Needs `bytes_per_token`.
     is_done: True once the stream's last event, `[DONE]`, has arrived. Clients often leave right after it.
         Reliable only with `bytes_per_token`.
@@ -102,6 +104,8 @@ class UsageReader(BodyObserver):
         self.may_hide_reasoning = True
         self.hidden_s = 0.0
         self.summary_bytes = 0
+        self.has_shown_work = False
+        self.shown_bytes = 0
         self.open_tool_calls = 0
         self.is_done = False
         self.has_other_model = False
@@ -281,6 +285,7 @@ class UsageReader(BodyObserver):
         """Note whether the model reasons, answers or writes a tool call. *size* is the event's text bytes."""
         step = tool_call_step(event)
         if shows_reasoning(event):
+            self.has_shown_work = True
             self.is_answering = False
             self.may_hide_reasoning = not is_raw_reasoning(event)
             if self.may_hide_reasoning and size:
@@ -313,6 +318,8 @@ class UsageReader(BodyObserver):
         An event with text counts as at least one token, however short it is.
         """
         if size:
+            self.has_shown_work = True
+            self.shown_bytes += max(size, self.bytes_per_token)
             self._text_bytes += size
             self._text_events += 1
             if self.is_batch:

@@ -3,6 +3,7 @@
 The prompt has 100 tokens. An answer runs for 3 s, in which a model may hide 750 tokens.
 """
 
+from collections import deque
 from dataclasses import replace
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 from edge.config.spending import Spending
 from edge.money.prices.pricebook import ModelPrices
 from edge.wire.faults import Cause, End
-from tests.edge.kit.metering import DEFAULT_OUTPUT, PAID, PROMPT, Attempt
+from tests.edge.kit.metering import DEFAULT_OUTPUT, PAID, PROMPT, Attempt, encoded
 
 WHOLE, LEFT = End.COMPLETE, End.CLIENT_GONE
 STREAM = {"stream": True}
@@ -219,3 +220,39 @@ def test_what_a_quota_reserves(path, asked, reserved, can_ask):
         False,
         None,
     )
+
+
+THINKS = {"type": "content_block_start", "content_block": {"type": "thinking", "thinking": ""}}
+
+
+def timed_stream(paces, steps):
+    """Return an attempt that has received each event of *steps* after its pause in seconds."""
+    attempt = Attempt(PROMPT | STREAM)
+    attempt.meter.time_events(attempt.clock)
+    attempt.meter.begin_timing(attempt.clock.now, paces)
+    attempt.receive([], seconds=0)
+    for pause_s, event in steps:
+        attempt.clock.now += pause_s
+        attempt.meter.observe(encoded([event]), False)
+    return attempt
+
+
+@pytest.mark.parametrize(
+    ("steps", "output", "pace"),
+    [
+        pytest.param([(0, OPENING), (3, TEXT), *[(0.5, TEXT)] * 3], 120, 60, id="text after a wait"),
+        pytest.param([(0, OPENING), (13, TEXT), *[(0.5, TEXT)] * 3], 720, 60, id="after hidden reasoning"),
+        pytest.param([(0, START), (3, THINKS), (10, TEXT)], 600, 60, id="announced thinking"),
+        pytest.param([(0, OPENING), (2, TEXT), *[(0, TEXT)] * 3], 120, 60, id="all text in one burst"),
+    ],
+)
+def test_a_pace_leaves_out_the_wait_for_the_first_token(steps, output, pace):
+    paces = deque()
+    timed_stream(paces, [*steps, (0, usage(output=output))]).settle()
+    assert list(paces) == [pytest.approx(pace)]
+
+
+def test_the_wait_before_announced_thinking_is_not_booked():
+    attempt = timed_stream(deque([60.0]), [(0, START), (3, THINKS)])
+    attempt.clock.now += 10
+    assert attempt.settle(LEFT) == (90, 603)
