@@ -96,7 +96,9 @@ def read_month(database: sqlite3.Connection, prefix: str, month: str) -> MonthAm
 
 def known_months(database: sqlite3.Connection, since: str, until: str) -> list[str]:
     """Return the months from the day *since* through *until* in which any usage is known."""
-    months = database.execute("SELECT DISTINCT substr(period, 1, 7) FROM sums ORDER BY 1")
+    months = database.execute(
+        "SELECT DISTINCT substr(period, 1, 7) FROM sums WHERE source NOT IN ('members', 'renames') ORDER BY 1"
+    )
     return [month for (month,) in months if since[:7] <= month <= until]
 
 

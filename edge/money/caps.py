@@ -188,6 +188,15 @@ def matching_payees(paid: Payee, configured: Collection[Payee]) -> list[Payee]:
     return renamed or [each for each in configured if each.model == paid.model]
 
 
+def present_accounts(paid: Payee, configured: Mapping[Payee, str]) -> set[str]:
+    """Return the accounts that the upstream *paid* has now, even if its model has a new name."""
+    if paid in configured:
+        return {configured[paid]} - {""}
+    if paid.billed_as in (UNPRICED, ANY_EXTERNAL):
+        return set()
+    return {name for each, name in configured.items() if name and each.billed_as == paid.billed_as}
+
+
 def paying_accounts(
     paid: Payee, configured: Mapping[Payee, str], past_accounts: Mapping[Payee, set[str]]
 ) -> list[Payer]:
@@ -197,9 +206,7 @@ def paying_accounts(
     An upstream's present account always counts it, so renaming an account does not reset its cap.
     """
     names = past_accounts.get(paid) or {configured[payee] for payee in matching_payees(paid, configured)}
-    if paid in configured:
-        names = names | {configured[paid]}
-    return [Payer("account", name) for name in names if name]
+    return [Payer("account", name) for name in names | present_accounts(paid, configured) if name]
 
 
 def settled(booked: Costs, reservations: Iterable[Reservation]) -> Costs:

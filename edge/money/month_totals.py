@@ -11,7 +11,15 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from edge.money.books import TENANT_AMOUNTS, upstream_costs
-from edge.money.caps import Costs, Reservation, Spend, matching_payees, settled, spend_by_scope
+from edge.money.caps import (
+    Costs,
+    Reservation,
+    Spend,
+    matching_payees,
+    present_accounts,
+    settled,
+    spend_by_scope,
+)
 from edge.money.prices.tariffs import UNPRICED, Payee, Payer, Scope
 from edge.money.shares import PAID_THROUGH, for_all_gateways
 from edge.money.storage.schema import CORRECTION, WHOLE_MONTH
@@ -32,6 +40,8 @@ _SUMS: Final = """
     FROM sums AS m WHERE period = :month AND (amount != 0 OR source != 'usage')
 """
 _LINK: Final = "INSERT OR IGNORE INTO sums VALUES (?, 'charges', ?, ?, 'tokens', ?, 0)"
+_MEMBER: Final = "INSERT OR IGNORE INTO sums VALUES (?, 'members', ?, ?, '', ?, 0)"
+_RENAME: Final = "INSERT OR IGNORE INTO sums VALUES (?, 'renames', ?, ?, '', '', 0)"
 _DAYS: Final = tuple(f"-{day:02}" for day in range(1, 32))
 # Naming each day lets SQLite find a tenant's rows by the primary key.
 _TENANTS_DAYS: Final = f"day IN ({', '.join('?' * len(_DAYS))}) AND tenant = ? GROUP BY day"
@@ -67,6 +77,8 @@ class MonthTotals:
         self.own_accounts: dict[Payee, set[str]] = defaultdict(set)
         self.shared_accounts: dict[Payee, set[str]] = defaultdict(set)
         self.unnamed_changes = 0.0
+        self._members: dict[Payee, set[str]] = defaultdict(set)
+        self._new_names: dict[str, set[str]] = defaultdict(set)
         self._elsewhere: Costs = defaultdict(float)
         self._corrections: Costs = defaultdict(float)
         by_model: dict[tuple[str, str], float] = {}
@@ -83,17 +95,51 @@ class MonthTotals:
                     by_payee[day, Payee(name, detail)] = amount
                 elif source == "charges":
                     self._add_charges(day, Payee(name, detail), kind, owner, amount)
+                elif source == "members":
+                    self._members[Payee(name, detail)].add(owner)
+                elif source == "renames":
+                    self._new_names[name].add(detail)
                 elif owner == prefix:
                     self._add_shares(day, source, kind, name, detail, amount)
         self.own = upstream_costs(by_payee, by_model)
 
     def remember_accounts(self, payees: Mapping[Payee, str]) -> None:
-        """Record that a renamed account counts its upstream's spend, in case the upstream is renamed next."""
+        """Record the upstreams' accounts, so that an account keeps its spend through renames and removals."""
+        month = self._today[:7] + WHOLE_MONTH
+        self._find_renames(payees, month)
+        for payee, account in payees.items():
+            if account and account not in self._members[payee]:
+                self._members[payee].add(account)
+                self._database.execute(_MEMBER, (month, *payee, account))
         for payee, past in self.own_accounts.items():
-            account = payees.get(payee)
-            if account and account not in past:
+            for account in (present_accounts(payee, payees) | self._with_new_names(past)) - past:
                 past.add(account)
-                self._database.execute(_LINK, (self._today[:7] + WHOLE_MONTH, *payee, account))
+                self._database.execute(_LINK, (month, *payee, account))
+
+    def _find_renames(self, payees: Mapping[Payee, str], month: str) -> None:
+        """Record each new account that has taken over an upstream from an account that now has none."""
+        in_use = set(payees.values())
+        new = in_use - {""}
+        for names in self._members.values():
+            new -= names
+        if not new:
+            return
+        for known in (self._members, self.own_accounts, self.shared_accounts):
+            for payee, past in known.items():
+                for account in present_accounts(payee, payees) & new:
+                    for old in past - in_use:
+                        self._new_names[old].add(account)
+                        self._database.execute(_RENAME, (month, old, account))
+
+    def _with_new_names(self, accounts: set[str]) -> set[str]:
+        """Return *accounts* and every name that they have since been given this month."""
+        names = set(accounts)
+        unvisited = list(accounts)
+        while unvisited:
+            later = self._new_names.get(unvisited.pop(), set()) - names
+            names |= later
+            unvisited.extend(later)
+        return names
 
     def of_tenant(
         self, tenant: str, detail: str, local: list[Reservation], remote: list[Reservation]
@@ -146,7 +192,7 @@ class MonthTotals:
         if self._prefix is None:
             return spend_by_scope(own, payees, self.own_accounts, self._today)
         whole = for_all_gateways(own, self.ended(self._elsewhere, remote), self._corrections)
-        accounts = dict(self.shared_accounts)
+        accounts = {payee: self._with_new_names(names) for payee, names in self.shared_accounts.items()}
         for payee, names in self.own_accounts.items():
             accounts[payee] = names | accounts.get(payee, set())
         upstreams: Costs = {}

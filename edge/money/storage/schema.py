@@ -10,7 +10,8 @@ store_files, outage*              what may be spent while the store is down: see
 itemised                          see `migration`
 
 A paid request reads `sums`, so that its check does not slow down with more tenants or days. Triggers maintain
-that table, so it stays right when another program writes to the file.
+that table, so it stays right when another program writes to the file. Only its rows about accounts, which
+have no amount, are written directly: see `month_totals`.
 """
 
 from typing import TYPE_CHECKING, Final, NamedTuple

@@ -195,3 +195,31 @@ def test_of_two_files_that_have_both_withdrawn_the_first_counts_again(tables, ot
     withdraw_copy(tables, TODAY)
     tables.execute("UPDATE shares SET amount = 0 WHERE prefix = 'store'")
     assert counted(tables) == left
+
+
+RENAMED, IDLE = Payee("renamed", API.billed_as), Payee("idle", "idle")
+BOTH = {API: "ours", IDLE: "ours"}
+
+
+@pytest.mark.parametrize("prefix", [None, "store"], ids=["spent here", "spent elsewhere"])
+@pytest.mark.parametrize(
+    ("saves", "usd"),
+    [
+        pytest.param([{RENAMED: "new"}], 3, id="renamed with its model"),
+        pytest.param([BOTH, {IDLE: "ours"}, {IDLE: "new"}], 3, id="renamed after a removal"),
+        pytest.param([BOTH, {IDLE: "next", GONE: "next"}, {GONE: "new"}], 3, id="renamed twice"),
+        pytest.param([BOTH, {IDLE: "new", GONE: "ours"}], 0, id="the old account goes on"),
+        pytest.param([BOTH | {GONE: "new"}, {IDLE: "new", GONE: "new"}], 0, id="another account was there"),
+        pytest.param([BOTH, {Payee(API.model, "elsewhere"): "new"}], 0, id="another vendor"),
+    ],
+)
+def test_a_renamed_account_keeps_its_spend(tables, prefix, saves, usd):
+    if prefix is None:
+        buy(tables, [1, 2])
+    else:
+        hear(tables, API, [1, 2])
+        ShareTable(tables, Sharing("store"), MONTH).merge([paid_through("ours", API, MONTH)])
+    for payees in saves:
+        totals = MonthTotals(tables, TODAY, prefix)
+        totals.remember_accounts(payees)
+    assert totals.spend(saves[-1], [], []).get(Payer("account", "new"), (0, 0))[1] == usd
