@@ -29,16 +29,23 @@ class _Gap(NamedTuple):
     """An upstream that may bill and has no account, seen from one account with a cap."""
 
     account: str
-    model: str
     url: str
+    key: bytes
+    model: str
+    has_own_cap: bool
     shares_key: bool
     is_account_unused: bool
     path: Path
 
+    def is_same(self, other: _Gap) -> bool:
+        """Return whether *other* is this gap, perhaps with another name for the model or another key."""
+        is_same_place = (self.account, self.url) == (other.account, other.url)
+        return is_same_place and (self.model == other.model or self.key == other.key)
+
 
 def check_prices(loaded: LoadedConfig, chains: Chains, previous: Chains) -> tuple[Problems, Problems]:
     """Return the errors and the warnings. *previous* has the chains that are in force during a reload."""
-    before = {gap[:3] for chain in previous.values() for gap in _gaps(chain)}
+    before = [gap for chain in previous.values() for gap in _gaps(chain)]
     errors: dict[Path, str] = {}
     warnings: dict[Path, str] = {}
     for chain in chains.values():
@@ -46,7 +53,9 @@ def check_prices(loaded: LoadedConfig, chains: Chains, previous: Chains) -> tupl
             why = f"add `account: {gap.account}` to the spending of {gap.model}"
             if gap.shares_key:
                 errors[gap.path] = f"would pass the cap of an account with the same URL and key: {why}"
-            elif gap.is_account_unused and gap[:3] in before:
+            elif gap.is_account_unused and gap.has_own_cap:
+                warnings[gap.path] = f"the account {gap.account} limits nothing: remove it, or {why}"
+            elif gap.is_account_unused and any(map(gap.is_same, before)):
                 # Rejecting the removal of an account's last upstream would keep that upstream billing.
                 warnings[gap.path] = f"a restart will fail: remove the unused account, or {why}"
             elif gap.is_account_unused:
@@ -83,7 +92,10 @@ def _gaps(chain: Chain) -> Iterator[_Gap]:
             # Without a key it may be a free model of an own server, or a provider gateway with several APIs.
             shares_key &= bool(key) or (terms.is_metered and (cluster, model) in routed)
             path = (*usage.path, *(terms.tariff.source if terms.tariff else ("accounts", account)))
-            yield _Gap(account, model, url, shares_key, terms.is_metered and not members, path)
+            has_own_cap = terms.tariff is not None and terms.tariff.spending.has_cap
+            yield _Gap(
+                account, url, key, model, has_own_cap, shares_key, terms.is_metered and not members, path
+            )
 
 
 def _key_of(chain: Chain, cluster: str) -> bytes:

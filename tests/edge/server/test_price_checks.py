@@ -58,3 +58,13 @@ def test_a_reload_may_remove_an_accounts_last_upstream_but_not_its_name(tmp_path
         load(tmp_path, [OTHER, PAID], before)
     with pytest.raises(ConfigRejected, match=UNUSED):
         load(tmp_path, [OTHER, CAPPED], before, accounts=("capped", "new"))
+
+
+def test_a_reload_may_also_rename_the_model_that_stays_or_change_its_key(tmp_path):
+    renamed = load(tmp_path, [OTHER], load(tmp_path, [CAPPED, OTHER]))
+    assert load(tmp_path, [OTHER | {"api_key_env": "TWO"}], renamed).loaded.warnings
+
+
+def test_an_unused_account_stops_no_start_if_the_other_upstreams_have_caps(tmp_path):
+    (warning,) = load(tmp_path, [OTHER | {"spending": PRICES | {"usd_per_day": 10}}]).loaded.warnings
+    assert UNUSED in warning.why
