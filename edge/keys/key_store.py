@@ -28,6 +28,7 @@ from edge.keys.names import names_file, read_names, render_names
 from edge.store.plan import StoreConfigError, plan_store
 from edge.store.settings import StorePlan
 from forge import durations
+from grid.contract.names import limited_name
 
 
 class KeysUnchanged(Exception):
@@ -200,10 +201,12 @@ def list_keys(file: Path) -> list[ApiKey]:
 def revoke_keys(file: Path, tenant: str, key_id: str | None = None) -> int:
     """Revoke all API keys of *tenant*, or only those with the ID or name *key_id*, and return how many.
 
+    As in budgets, the letter case of an email address is ignored.
+
     Raises KeysUnchanged if no key matches, or the key file cannot be read or written.
     """
     with _editing(file) as (keys, all_revoked):
-        own = [key for key in keys if key.tenant == tenant]
+        own = [key for key in keys if limited_name(key.tenant) == limited_name(tenant)]
         # The error does not quote the tenant's name, because the user may have passed an API key by mistake.
         if not own:
             raise KeysUnchanged(f"{file} has no tenant of that name")

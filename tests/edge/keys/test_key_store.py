@@ -8,9 +8,11 @@ from edge.keys.key_store import (
     KeysUnchanged,
     configured_key_file,
     configured_models,
+    create_key,
     expiry_time,
     list_keys,
     may_have_other_edges,
+    revoke_keys,
     sharing_store,
 )
 
@@ -101,3 +103,11 @@ def test_a_key_file_may_be_empty_but_not_broken(write):
 def test_a_key_cannot_expire_as_it_is_made():
     with pytest.raises(KeysUnchanged, match="in the future"):
         expiry_time("1970-01-02T00:00:00Z", 86_400)
+
+
+def test_a_revocation_ignores_letter_case_only_in_an_email_address(tmp_path):
+    file = tmp_path / "keys.json"
+    for tenant in ("Ann@Example.com", "ann@example.com", "Bob", "bob"):
+        create_key(file, tenant)
+    assert [revoke_keys(file, tenant) for tenant in ("ann@example.com", "bob")] == [2, 1]
+    assert [key.tenant for key in list_keys(file)] == ["Bob"]
