@@ -26,29 +26,31 @@ class UsualErrors:
         baseline: When the baseline began and ended, in Unix seconds.
 
     Attributes:
-        always_erring: The parts that logged an error in the baseline. None of their errors counts.
+        always_erring: The parts that logged an error in the baseline. An outage may hide behind its wording.
     """
 
     def __init__(self, logs: Mapping[str, ServiceLog], baseline: tuple[float, float]) -> None:
         began, ended = baseline
         self.always_erring: set[str] = set()
-        self._recurring: set[tuple[str, str]] = set()
+        self._usual: set[tuple[str, str]] = set()
         for name, log in logs.items():
             times_by_wording: dict[str, list[float]] = {}
             for at, line in timed_errors(log):
                 times_by_wording.setdefault(_wording(line), []).append(at)
                 if at >= began:
                     self.always_erring.add(name)
+                    self._usual.add((name, _wording(line)))
             # The baseline is too short for an error that comes every half minute, as from a lost exporter.
             for wording, times in times_by_wording.items():
                 if _goes_on(_failures(times)[-2:], ended):
-                    self._recurring.add((name, wording))
+                    self._usual.add((name, wording))
+
+    def is_new(self, name: str, error: str) -> bool:
+        return (name, _wording(error)) not in self._usual
 
     def times_of_others(self, name: str, log: ServiceLog) -> list[float]:
         """Return when a part has logged errors that it did not log before the first outage."""
-        if name in self.always_erring:
-            return []
-        return [at for at, line in timed_errors(log) if (name, _wording(line)) not in self._recurring]
+        return [at for at, line in timed_errors(log) if self.is_new(name, line)]
 
 
 def may_go_on(times: Collection[float], returned_at: float, now: float) -> bool:

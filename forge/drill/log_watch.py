@@ -54,4 +54,4 @@ class LogWatch:
                 times[name] = self._rig.baseline.errors.times_of_others(name, logs[name])
             latest_first = sorted(times, key=lambda name: max(times[name], default=0.0), reverse=True)
             self._times[caller] = [at for own in times.values() for at in own]
-            self._last_errors[caller] = last_error(logs, latest_first)
+            self._last_errors[caller] = last_error(logs, latest_first, self._rig.baseline.errors.is_new)

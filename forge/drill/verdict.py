@@ -14,7 +14,7 @@ from forge.fault_run.wording import ATTACH_AGAIN
 from forge.frozen import Frozen
 
 _DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
-_KEEPS_FAILING = "it has connected again, but still logs errors, and logged none before the outage"
+_KEEPS_FAILING = "it has connected again, but still logs errors, and logged none like them before the outage"
 _ONLY_CHECKS = "each of its connections since may be one of its health check"
 _ATTACH_AGAIN = (
     f"If that is a job, record it as one and drill again: {ATTACH_AGAIN}. "

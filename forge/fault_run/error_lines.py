@@ -5,7 +5,7 @@ line after the stack, and Go and Node leave a few other lines unindented.
 """
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from forge.frozen import Frozen
 
@@ -17,6 +17,13 @@ _ERROR = re.compile(
     r"|(?-i:\b(ERR|NOGROUP|NOSCRIPT)\b)",
     re.IGNORECASE,
 )
+_ZERO_COUNTER = re.compile(
+    r"(error|exception|fail)\w{0,20}(=|[\"']: ?)(0|0\.0+|null|nil|none|false)(?![\w.:-])"
+    r"|(errors|exceptions|failures|failed): 0(?=$|[,;)]| +\w+[:=])"
+    r"|(?<![\w.:-])0 (errors|exceptions|failures)\b|, 0 failed\b",
+    re.IGNORECASE,
+)
+"""A statistic such as `errors=0`, unlike the errors `worker 0 failed` and `read failed: 0 bytes`."""
 _CONNECTION_ERROR = re.compile(
     r"connect.{0,40}(error|refused|reset|closed|lost|abort|timed out|fail)|(closed|lost) .{0,10}connection"
     r"|(error.{0,20}|cannot|can't|could not|unable to|failed to) (re)?connect|broken pipe"
@@ -76,10 +83,17 @@ def error_lines(
     return found
 
 
-def last_error(logs: Mapping[str, ServiceLog], names: Sequence[str]) -> list[str]:
-    """Return the last error of the first of these services that has logged one, prefixed with its name."""
+def last_error(
+    logs: Mapping[str, ServiceLog], names: Sequence[str], counts: Callable[[str, str], bool] = lambda *_: True
+) -> list[str]:
+    """Return the last error of the first of these services that has logged one, prefixed with its name.
+
+    Args:
+        counts: Whether an error matters, given the service's name and the message.
+    """
     for name in names:
-        if errors := _errors(logs[name].lines if name in logs else ()):
+        logged = _errors(logs[name].lines if name in logs else ())
+        if errors := [error for error in logged if counts(name, error.lines[0])]:
             return [f"{name} | {line[:_LONGEST_LINE]}" for line in errors[-1].lines]
     return []
 
@@ -152,7 +166,7 @@ def _errors(raw: Sequence[str]) -> list[_Error]:
             errors.append(_Error(began, (line,), is_exception=True))
             stack_index = None
             is_chained = False
-        elif _ERROR.search(line):
+        elif _ERROR.search(line) and _ERROR.search(_ZERO_COUNTER.sub("", line)):
             errors.append(_Error(index, (line,), is_exception=False))
     return errors
 

@@ -3,7 +3,7 @@
 import pytest
 
 from forge.drill.lasting_errors import UsualErrors, may_go_on, still_fails
-from forge.fault_run.error_lines import ServiceLog, closing_connection_error
+from forge.fault_run.error_lines import ServiceLog, closing_connection_error, last_error, timed_errors
 
 
 @pytest.mark.parametrize(
@@ -31,7 +31,8 @@ def log(lines):
     ("earlier", "expected"),
     [
         pytest.param({102: "handled a job"}, [120, 121], id="it logged no error"),
-        pytest.param({102: "ERROR anything"}, [], id="it logged one in the baseline"),
+        pytest.param({102: "ERROR anything"}, [120, 121], id="it logged another in the baseline"),
+        pytest.param({102: "export 1f3 failed"}, [120], id="it logged one of them in the baseline"),
         pytest.param(
             {50: "NOGROUP", 51: "NOGROUP", 90: "NOGROUP", 91: "NOGROUP"}, [120, 121], id="old errors"
         ),
@@ -44,6 +45,31 @@ def test_which_errors_are_new(earlier, expected):
     usual = UsualErrors({"worker": log(earlier)}, baseline=(100, 107))
     later = log({119: "polled", 120: "NOGROUP", 121: "export 3c9 failed"})
     assert usual.times_of_others("worker", later) == expected
+
+
+def test_the_error_that_is_shown_is_a_new_one():
+    usual = UsualErrors({"worker": log({102: "export failed"})}, baseline=(100, 107))
+    logs = {"worker": log({120: "NOGROUP", 121: "export failed"})}
+    assert last_error(logs, ["worker"], usual.is_new) == ["worker | NOGROUP"]
+
+
+@pytest.mark.parametrize(
+    ("line", "is_error"),
+    [
+        ("tick processed=0 errors=0 failed=0", False),
+        ('{"error_count": 0, "error":null}', False),
+        ("done: 3, errors: 0", False),
+        ("5 sent, 0 failed, 0 errors", False),
+        ("tick errors=0 failed=2", True),
+        ("error_rate=0.5", True),
+        ("10 errors", True),
+        ("ERROR NOGROUP errors=0", True),
+        ("worker 0 failed", True),
+        ("read failed: 0 bytes", True),
+    ],
+)
+def test_a_counter_at_zero_is_no_error(line, is_error):
+    assert bool(timed_errors(log({1: line}))) == is_error
 
 
 @pytest.mark.parametrize(
