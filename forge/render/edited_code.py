@@ -3,26 +3,35 @@
 import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import chain
+from itertools import chain, groupby
 
 from forge.errors import Unhealthy
 from forge.plan.data_safety.losses import list_files
 from forge.plan.readiness.lifetimes import command_to_run
 
 _FILES_SHOWN = 10
+_KEEPS = "and the database keeps what ran then"
+_BY_HAND = "A database in a folder of yours must be emptied by hand"
 
 
-def edit_lines(files_by_service: Mapping[str, Sequence[str]], verb: str = "started") -> list[str]:
-    """Return a phrase such as `app.py changed after web started` for each distinct set of edited files."""
+def edit_lines(
+    files_by_service: Mapping[str, Sequence[str]], verb: str = "started", gone: Collection[str] = ()
+) -> list[str]:
+    """Return a phrase such as `app.py changed after web started` for each distinct set of edited files.
+
+    The files that are *gone* get phrases of their own.
+    """
     services_by_files: dict[tuple[str, ...], list[str]] = {}
-    for service, files in sorted(files_by_service.items()):
-        services_by_files.setdefault(tuple(files), []).append(service)
+    for service, edited in sorted(files_by_service.items()):
+        for _, group in groupby(sorted(edited, key=gone.__contains__), gone.__contains__):
+            services_by_files.setdefault(tuple(group), []).append(service)
     lines = []
     for files, services in services_by_files.items():
         shown = ", ".join(name if name.isprintable() else json.dumps(name) for name in files[:_FILES_SHOWN])
         if len(files) > _FILES_SHOWN:
             shown += f" and {len(files) - _FILES_SHOWN} more"
-        lines.append(f"{shown} changed after {', '.join(services)} {verb}")
+        change = f"{'is' if len(files) == 1 else 'are'} gone since" if files[0] in gone else "changed after"
+        lines.append(f"{shown} {change} {', '.join(services)} {verb}")
     return lines
 
 
@@ -39,6 +48,17 @@ def edit_warning(files_by_service: Mapping[str, Sequence[str]]) -> str:
     return f"the lab may run old code: {edits}. To load the edits, run {restart_command(files_by_service)}"
 
 
+def reset_warning(job: str, scripts: Sequence[str], gone: Collection[str], stores: Collection[str]) -> str:
+    """Return the warning of `up` about migrations that no new run of their job can apply or undo."""
+    edits = "; ".join(edit_lines({job: scripts}, "ran", gone))
+    by_hand = f". {_BY_HAND}" if "" in stores else ""
+    return f"{edits}, {_KEEPS}. To reset it, which deletes its data, run {_reset_command(stores)}{by_hand}"
+
+
+def _reset_command(stores: Collection[str]) -> str:
+    return f"`{' '.join(['praxis-forge down -v', *(() if '' in stores else sorted(stores))])}`"
+
+
 @dataclass(slots=True)
 class OldCode:
     """The edits that stop a test, by service.
@@ -47,6 +67,7 @@ class OldCode:
         scripts: The migrations and init scripts that only a reset can apply or undo.
         stores: The services that this reset must empty. "" stands for one that is unknown.
         volumes: The anonymous volumes that hide the files of a rebuilt image.
+        gone: Those of the files that no longer exist.
     """
 
     servers: dict[str, list[str]] = field(default_factory=dict)
@@ -55,12 +76,13 @@ class OldCode:
     stores: set[str] = field(default_factory=set)
     has_init_scripts: bool = False
     volumes: dict[str, list[str]] = field(default_factory=dict)
+    gone: set[str] = field(default_factory=set)
 
     def error(self, sources: Mapping[str, Sequence[str]]) -> Unhealthy:
         """Return the error FG0945. *sources* has the paths to suggest for each `restartOnChange`."""
         jobs = {name: files for name, files in self.jobs.items() if name not in self.scripts}
-        why = [*edit_lines(self.servers), *edit_lines(jobs, "ran")]
-        why += [f"{line}, and the database keeps what ran then" for line in edit_lines(self.scripts, "ran")]
+        why = [*edit_lines(self.servers, gone=self.gone), *edit_lines(jobs, "ran", self.gone)]
+        why += [f"{line}, {_KEEPS}" for line in edit_lines(self.scripts, "ran", self.gone)]
         for name, targets in self.volumes.items():
             why.append(
                 f"the new image of {name} has other files in {', '.join(targets)} than its anonymous volume"
@@ -77,15 +99,14 @@ class OldCode:
         commands = []
         notes = []
         if self.scripts:
-            stores = [] if "" in self.stores else sorted(self.stores)
-            commands.append(f"`{' '.join(['praxis-forge down -v', *stores])}`")
+            commands.append(_reset_command(self.stores))
             notes.append(
                 "That reset deletes the database's data. "
                 "To keep it, run `praxis-forge down`: tests then get empty volumes"
             )
-            if not stores:
-                notes.append("A database in a folder of yours must be emptied by hand")
-            if not self.has_init_scripts:
+            if "" in self.stores:
+                notes.append(_BY_HAND)
+            if not self.has_init_scripts and self.gone.isdisjoint(chain(*self.scripts.values())):
                 notes.append(
                     f"If you have rolled the migration back, {command_to_run(self.scripts)} is enough"
                 )

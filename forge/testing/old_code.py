@@ -3,6 +3,7 @@
 import os
 import time
 from collections.abc import Collection, Iterator, Mapping
+from itertools import chain
 from pathlib import Path
 
 from forge.app import up
@@ -91,20 +92,10 @@ class OldCodeGuard:
         """Note the migrations and init scripts that only a reset of a service's database can apply."""
         image = next(built_images(jobs.desired[key], jobs.desired), None)
         scripts = init_scripts(self._lab, jobs.services[key.name], image)
-        files = applied.differing(key.name, scripts)
-        if not files:
-            return
-        stores = jobs.services.keys() & applied.by_service[key.name].stores
-        mounted = {
-            name: {mount.name for mount in one.volumes} - {None} for name, one in jobs.services.items()
-        }
-        volumes = set[str | None]().union(*(mounted[store] for store in stores))
-        # An anonymous volume's key begins with its service's name.
-        existing = {volume.name.partition("/")[0] for volume in jobs.volumes}
-        has_old_data = existing & (volumes | stores) if stores else key in jobs.finished
-        if has_old_data:
+        files, stores = applied.needing_reset(jobs, key, scripts)
+        if files:
             old.scripts[key.name] = files
-            old.stores |= stores | {name for name in mounted if mounted[name] & volumes} or {""}
+            old.stores |= stores
             old.has_init_scripts |= bool(scripts)
 
     def check_start(self, prepared: PreparedPlan, key: Key) -> None:
@@ -150,6 +141,9 @@ class OldCodeGuard:
     def _refuse(self, old: OldCode) -> None:
         if old.servers or old.jobs or old.scripts or old.volumes:
             services = {one.name: one for one in self._lab.load().environment.spec.services}
+            for service, files in chain(old.servers.items(), old.jobs.items(), old.scripts.items()):
+                names = set(files) - {f"the settings of {service}", f"the sources of {service}"}
+                old.gone |= {name for name in names if not os.path.lexists(self._lab.root / name)}
             sources = {name: self._sources(services[name], files) for name, files in old.servers.items()}
             raise old.error({name: sorted(set(paths)) for name, paths in sources.items()})
 

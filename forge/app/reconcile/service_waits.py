@@ -11,6 +11,7 @@ from forge.app.readiness.services import ServiceTarget
 from forge.app.readiness.waits import Awaited
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.reconcile.repeats import RepeatTarget
+from forge.app.restarts.applied_scripts import AppliedScripts
 from forge.errors import ForgeError
 from forge.notes import WarningNote
 from forge.plan.network.listeners import port_warnings, working_ports
@@ -19,6 +20,7 @@ from forge.plan.readiness.patience import PATIENCE_S, SHORT_PATIENCE_S, Expectat
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Condition, Desired, Key, Mark, Need, Observed, Phase, Recorded, Verb
+from forge.render.edited_code import reset_warning
 from forge.spec.lifetime import Lifetime
 from forge.threads import parallel_map
 
@@ -164,8 +166,16 @@ class ServiceWaits:
         started = {
             key for key, verb in self._planned.items() if verb is not Verb.WAIT and self._has_started(key)
         }
+        applied = AppliedScripts(prepared.lab, self._journal.state.test_suffix)
         for key, live in prepared.observed.items():
-            if live.phase is not Phase.COMPLETED or key not in self._desired or key in started:
+            if live.phase is not Phase.COMPLETED or key not in self._desired:
+                continue
+            if key in prepared.jobs.finished and prepared.jobs.services[key.name].restart_on_change != ():
+                scripts, stores = applied.needing_reset(prepared.jobs, key)
+                if scripts:
+                    note(WarningNote(reset_warning(key.name, scripts, applied.gone(scripts), stores)))
+                    continue
+            if key in started:
                 continue
             text = left_out(
                 self._desired[key],

@@ -13,12 +13,14 @@ from pathlib import Path, PurePosixPath
 from pydantic import BaseModel, ValidationError
 
 from forge.app.lab import LocatedLab
-from forge.app.restarts.service_code import INIT_SCRIPTS
+from forge.app.restarts.jobs import Jobs
+from forge.app.restarts.service_code import INIT_SCRIPTS, needs_a_guess
 from forge.app.state_cleanup import APPLIED_SCRIPTS
 from forge.host import cache_files, git_files
 from forge.host.file_lists import Scope, list_files
 from forge.plan.resources import ImageResource
 from forge.plan.restarts.source_files import may_be_code
+from forge.plan.values import Key
 from forge.spec.services import Service
 
 _COPIES_INIT_SCRIPTS = re.compile(rf"^\s*(?:COPY|ADD)\s+(.+)\s+{INIT_SCRIPTS}", re.IGNORECASE | re.MULTILINE)
@@ -71,6 +73,32 @@ class AppliedScripts:
         before = self.by_service[service].files
         now = self.digests([*(self._lab.root / name for name in before), *added])
         return sorted(name for name, digest in now.items() if digest != before.get(name))
+
+    def gone(self, scripts: Collection[str]) -> set[str]:
+        return {name for name in scripts if not os.path.lexists(self._lab.root / name)}
+
+    def needing_reset(self, jobs: Jobs, key: Key, init: Collection[Path] = ()) -> tuple[list[str], set[str]]:
+        """Return a service's scripts that only a reset can apply or undo, and the services to reset.
+
+        "" stands for a service that is unknown. *init* has the service's present init scripts.
+        """
+        files = self.differing(key.name, init)
+        # A list under `restartOnChange` says that a new run applies an edit. No run undoes a deleted file.
+        if files and not init and not needs_a_guess(jobs.services[key.name], self._lab.root):
+            files = sorted(self.gone(files))
+        if not files:
+            return [], set()
+        stores = jobs.services.keys() & self.by_service[key.name].stores
+        mounted = {
+            name: {mount.name for mount in one.volumes} - {None} for name, one in jobs.services.items()
+        }
+        volumes = set[str | None]().union(*(mounted[store] for store in stores))
+        # An anonymous volume's key begins with its service's name.
+        existing = {volume.name.partition("/")[0] for volume in jobs.volumes}
+        has_old_data = existing & (volumes | stores) if stores else key in jobs.finished
+        if not has_old_data:
+            return [], set()
+        return files, stores | {name for name in mounted if mounted[name] & volumes} or {""}
 
     def save(self) -> None:
         """Raises OperationFailed FG0756."""

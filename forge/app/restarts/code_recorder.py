@@ -115,13 +115,20 @@ class CodeRecorder:
             applied.by_service.setdefault(name, Applied(stores=[name], files=applied.digests(scripts)))
             return
         earlier = applied.by_service.pop(name, Applied())
-        if desired.lifetime is Lifetime.SERVER or not needs_a_guess(service, self._lab.root):
+        if desired.lifetime is Lifetime.SERVER or service.restart_on_change == ():
             return
-        tried = applied.digests(
-            [one for one in self._jobs.migrations(live.key, self._baselines) if is_numbered(one)]
-        )
-        # Whoever starts the job by name has seen to the database, as by rolling a migration back.
-        files = earlier.files if earlier.stores and live.key not in self._named else {}
+        migrations = [one for one in self._jobs.migrations(live.key, self._baselines) if is_numbered(one)]
+        if not needs_a_guess(service, self._lab.root):
+            listed = [Path(path).resolve() for path, _ in listed_paths(desired)]
+            migrations = [one for one in migrations if any(map(one.resolve().is_relative_to, listed))]
+        tried = applied.digests(migrations)
+        has_old_data = earlier.stores or live.key in self._jobs.observed or live.key in self._jobs.finished
+        files = earlier.files if has_old_data else {}
+        if live.key in self._named or not earlier.stores:
+            # Whoever runs the job again has seen to an edited migration, as by rolling it back. One that is
+            # gone stays in the schema, unless it was only renamed.
+            added = {tried[one] for one in tried.keys() - files.keys()}
+            files = {one: files[one] for one in applied.gone(files) if files[one] not in added}
         if tried or files:
             stores = filter(self._has_volumes, {name} | needed_by([name], self._jobs.services.values()))
             applied.by_service[name] = Applied(stores=sorted(stores), files=files, tried=tried)

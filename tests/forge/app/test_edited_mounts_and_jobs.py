@@ -11,6 +11,7 @@ from forge.app.restarts import code_recorder, edited_code
 from forge.errors import Unhealthy
 from forge.host import file_lists
 from forge.plan.data_safety.deletion_policy import TEST
+from forge.plan.values import Key
 from forge.testing.old_code import OldCodeGuard
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import HEAD, FakeLab
@@ -68,6 +69,7 @@ class Project(FakeLab):
             assert up.up(self.lab, self.listener, self.cancel, request, TEST)[1].is_complete
         except Unhealthy as error:
             self.notes = list(error.detail)
+            self.refusal = error
             return error.hint.split("`")[1].removeprefix("praxis-forge ")
         return " ".join(one.key.name for one in self.machine.containers.values() if one.id not in before)
 
@@ -145,6 +147,47 @@ def test_a_migration_that_has_gone_is_remembered_with_the_kept_data(project):
     project.edit("-migrations/0001.sql")
     project.up()
     assert project.test() == "down -v db"
+
+
+def start_migrate(project):
+    request = replace(project.request, only=(Key("service", "migrate"),))
+    assert up.up(project.lab, project.listener, project.cancel, request, "service start")[1].is_complete
+
+
+@pytest.mark.parametrize("sources", [None, ["migrations"]], ids=str)
+@pytest.mark.parametrize(("mount", "reset"), [("rows:/data", "down -v db"), ("./data:/data", "down -v")])
+def test_only_a_reset_forgets_a_migration_that_is_gone(project, sources, mount, reset):
+    job = PROJECT | JOB | {"dependsOn": ["db"], "restartOnChange": sources}
+    project.start(db={"volumes": [mount]}, migrate=job)
+    project.edit("-migrations/0001.sql")
+    assert project.test() == reset
+    assert project.refusal.why.startswith("migrations/0001.sql is gone since migrate ran")
+    assert "service start" not in project.refusal.hint
+    project.up()
+    assert f"`praxis-forge {reset}`" in "".join(project.notes)
+    assert "service start" not in "".join(project.notes)
+    start_migrate(project)
+    assert project.test() == reset
+
+
+def test_a_start_by_name_accepts_an_edited_or_a_renamed_migration(project):
+    write_files(project.folder, {"migrations/0002.sql": "second"})
+    project.start(db={"volumes": ["rows:/data"]}, migrate=PROJECT | JOB | {"dependsOn": ["db"]})
+    (project.folder / "migrations/0002.sql").rename(project.folder / "migrations/0003.sql")
+    project.edit("migrations/0001.sql")
+    start_migrate(project)
+    assert project.test() == ""
+
+
+@pytest.mark.parametrize(
+    ("source", "name", "replaced"),
+    [("migrations", "migrations/0001.sql", "job"), ("app/seed.py", "-migrations/0001.sql", "")],
+)
+def test_a_job_with_a_list_needs_no_other_reset(project, source, name, replaced):
+    job = PROJECT | JOB | {"dependsOn": ["db"], "restartOnChange": [source]}
+    project.start(db={"volumes": ["rows:/data"]}, job=job)
+    project.edit(name)
+    assert project.test() == replaced
 
 
 def test_a_migration_that_has_failed_can_be_corrected(project):
