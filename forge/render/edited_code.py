@@ -68,6 +68,8 @@ class OldCode:
         stores: The services that this reset must empty. "" stands for one that is unknown.
         volumes: The anonymous volumes that hide the files of a rebuilt image.
         gone: Those of the files that no longer exist.
+        shared: What may hold the stores' data, and is also used by a lab that tests start.
+        has_named_volumes: Whether each of the stores has one, which a plain `down` keeps.
     """
 
     servers: dict[str, list[str]] = field(default_factory=dict)
@@ -77,6 +79,8 @@ class OldCode:
     has_init_scripts: bool = False
     volumes: dict[str, list[str]] = field(default_factory=dict)
     gone: set[str] = field(default_factory=set)
+    shared: set[str] = field(default_factory=set)
+    has_named_volumes: bool = False
 
     def error(self, sources: Mapping[str, Sequence[str]]) -> Unhealthy:
         """Return the error FG0945. *sources* has the paths to suggest for each `restartOnChange`."""
@@ -100,10 +104,12 @@ class OldCode:
         notes = []
         if self.scripts:
             commands.append(_reset_command(self.stores))
-            notes.append(
-                "That reset deletes the database's data. "
-                "To keep it, run `praxis-forge down`: tests then get empty volumes"
-            )
+            notes.append("That reset deletes the database's data")
+            if self.shared:
+                shared = " and ".join(sorted(self.shared))
+                notes.append(f"Tests share {shared} with you, also after `down`, so copy what you must keep")
+            elif self.has_named_volumes:
+                notes.append("To keep it, run `praxis-forge down`: tests then get empty volumes")
             if "" in self.stores:
                 notes.append(_BY_HAND)
             if not self.has_init_scripts and self.gone.isdisjoint(chain(*self.scripts.values())):

@@ -3,19 +3,21 @@
 import os
 import time
 from collections.abc import Collection, Iterator, Mapping
-from itertools import chain
+from itertools import chain, starmap
 from pathlib import Path
 
 from forge.app import up
 from forge.app.lab import LocatedLab
 from forge.app.live_services import observe_services
 from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.resets import needed_by
 from forge.app.restarts.applied_scripts import AppliedScripts, init_scripts
 from forge.app.restarts.edited_code import EditedCode, find_edited_code
 from forge.app.restarts.jobs import Jobs
 from forge.app.restarts.service_code import built_images, code_folders, named_files
 from forge.errors import Unhealthy
 from forge.host.baselines import Baselines
+from forge.host.data_folders import holds_data
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import TEST
 from forge.plan.restarts.command_files import FileRole
@@ -71,6 +73,8 @@ class OldCodeGuard:
             self._add_scripts(old, jobs, applied, key)
             if key in jobs.finished and key not in acting and (edits := self._job_edits(jobs, key)):
                 old.jobs[key.name] = edits
+        if old.scripts:
+            self._locate_data(old, jobs.services)
         self._refuse(old)
 
     def _uses(self, service: str) -> bool:
@@ -97,6 +101,25 @@ class OldCodeGuard:
             old.scripts[key.name] = files
             old.stores |= stores
             old.has_init_scripts |= bool(scripts)
+
+    def _locate_data(self, old: OldCode, services: Mapping[str, Service]) -> None:
+        """Note whether a plain `down` would put the data that a reset deletes out of the tests' reach."""
+        root, protected = self._lab.root, self._lab.load().protected_volumes
+        users = old.stores | old.scripts.keys() | needed_by(old.scripts, services.values())
+        with_volumes = set()
+        for name in users & services.keys():
+            service = services[name]
+            folders = [] if service.image else [(root, "")]
+            for mount in (one for one in service.volumes if not one.read_only):
+                if mount.source:
+                    folders.append((root / mount.source, mount.target))
+                elif mount.name in protected:
+                    old.shared.add(f"the volume {mount.name}")
+                else:
+                    with_volumes.add(name)
+            if "" in old.stores or any(starmap(holds_data, folders)):
+                old.shared.add("the files in your folders")
+        old.has_named_volumes = old.stores <= with_volumes
 
     def check_start(self, prepared: PreparedPlan, key: Key) -> None:
         """Check a service just before `up` replaces it, now that its image is built."""

@@ -35,11 +35,13 @@ JOB = {"job": True, "args": ["exit", "0"]}
 
 
 class Project(FakeLab):
+    volume = "{name: rows}"
+
     def declare(self, **services):
         listed = [
             {"name": name, "image": "app:1", "job": False, **fields} for name, fields in services.items()
         ]
-        self.write(f"{HEAD}  volumes: [{{name: rows}}]\n  services: {json.dumps(listed)}\n")
+        self.write(f"{HEAD}  volumes: [{self.volume}]\n  services: {json.dumps(listed)}\n")
 
     def start(self, **services):
         self.declare(**services)
@@ -168,6 +170,24 @@ def test_only_a_reset_forgets_a_migration_that_is_gone(project, sources, mount, 
     assert "service start" not in "".join(project.notes)
     start_migrate(project)
     assert project.test() == reset
+
+
+@pytest.mark.parametrize(
+    ("mounts", "keep", "advice"),
+    [
+        (["rows:/data"], "false", "tests then get empty volumes"),
+        (["./data:/data"], "false", "Tests share the files in your folders"),
+        (["rows:/logs", "./data:/data"], "false", "Tests share the files in your folders"),
+        (["rows:/data"], "true", "Tests share the volume rows"),
+    ],
+)
+def test_down_is_advised_only_if_it_keeps_the_data_from_tests(project, mounts, keep, advice):
+    project.volume = f"{{name: rows, keep: {keep}}}"
+    project.start(db={"volumes": mounts}, migrate=PROJECT | JOB | {"dependsOn": ["db"]})
+    project.edit("-migrations/0001.sql")
+    project.test()
+    assert advice in project.refusal.hint
+    assert ("To keep it" in project.refusal.hint) == ("empty" in advice)
 
 
 def test_a_start_by_name_accepts_an_edited_or_a_renamed_migration(project):
