@@ -16,6 +16,7 @@ from forge.app.restarts.edited_code import EditedCode, find_edited_code
 from forge.app.restarts.jobs import Jobs
 from forge.app.restarts.service_code import built_images, code_folders, named_files
 from forge.errors import Unhealthy
+from forge.fault_run.stores import saves_nothing
 from forge.host.baselines import Baselines
 from forge.host.data_folders import holds_data
 from forge.notes import WarningNote
@@ -50,9 +51,13 @@ class OldCodeGuard:
         self._only = only
         self._began = time.time()
         self._has_seen_a_plan = False
+        self._in_memory: set[str] = set()
+        """The stores of the user's own lab that were running, and save nothing to disk."""
 
     def check_plan(self, prepared: PreparedPlan, *, will_apply: bool = True) -> None:
         """Check a lab before `up` changes it: a new server might crash on the old schema."""
+        if not self._has_seen_a_plan and prepared.state is not None and not prepared.state.test_suffix:
+            self._in_memory = set(_running_memory_stores(prepared.jobs))
         self._has_seen_a_plan = True
         if self._ignores_edits or prepared.state is None or not prepared.state.resources:
             return
@@ -147,7 +152,7 @@ class OldCodeGuard:
         return {key.name: changed} if changed else {}
 
     def check_lab(self) -> str:
-        """Check the lab once it is up. Returns a warning about the edits that do not stop tests, or ""."""
+        """Check the lab once it is up. Returns a warning about old code or an emptied store, or ""."""
         lab = self._lab
         # A lab with a fault is not brought up to date.
         if not self._has_seen_a_plan and not self._ignores_edits and not lab.is_attached:
@@ -159,7 +164,14 @@ class OldCodeGuard:
             if self._only is None:
                 _require_current_builds(lab)
         doubts = edited.all_files()
-        return WarningNote(edit_warning(doubts)) if doubts else ""
+        warnings = [edit_warning(doubts)] if doubts else []
+        # Such a store is often a cache, so its replacement does not stop tests.
+        for name in sorted(self._in_memory & observed.keys()):
+            if (observed[name].started_at or 0.0) > self._began:
+                warnings.append(
+                    f"{name} was replaced for your edit and came back empty, because it saves nothing to disk"
+                )
+        return WarningNote("; ".join(warnings)) if warnings else ""
 
     def _refuse(self, old: OldCode) -> None:
         if old.servers or old.jobs or old.scripts or old.volumes:
@@ -180,6 +192,14 @@ class OldCodeGuard:
                 files.append(path)
         for path in (*tops, *(file for file in files if not any(map(file.is_relative_to, tops)))):
             yield os.path.relpath(path, root) if path.is_relative_to(root) else str(path)
+
+
+def _running_memory_stores(jobs: Jobs) -> Iterator[str]:
+    for name, service in jobs.services.items():
+        live = jobs.observed.get(Key("service", name))
+        command = (*(service.entrypoint or ()), *service.arguments)
+        if live is not None and live.is_active and saves_nothing(service.image or "", command):
+            yield name
 
 
 def _require_current_builds(lab: LocatedLab) -> None:

@@ -3,6 +3,7 @@
 import json
 import time
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,6 +13,7 @@ from forge.errors import Unhealthy
 from forge.host import file_lists
 from forge.plan.data_safety.deletion_policy import TEST
 from forge.plan.values import Key
+from forge.testing import old_code
 from forge.testing.old_code import OldCodeGuard
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import HEAD, FakeLab
@@ -64,9 +66,8 @@ class Project(FakeLab):
     def test(self):
         """Update the lab as tests do. Return the error's first command, or else the services that it replaced."""
         before = {thing.id for thing in self.machine.containers.values()}
-        request = replace(
-            self.request, repeats_one_offs=False, guard=OldCodeGuard(self.lab, ignores_edits=False)
-        )
+        self.guard = OldCodeGuard(self.lab, ignores_edits=False)
+        request = replace(self.request, repeats_one_offs=False, guard=self.guard)
         try:
             assert up.up(self.lab, self.listener, self.cancel, request, TEST)[1].is_complete
         except Unhealthy as error:
@@ -242,6 +243,21 @@ def test_a_new_image_replaces_the_server_and_not_the_job(project):
     project.start(seed=JOB, web={"dependsOn": [{"name": "seed", "condition": "completed"}]})
     project.machine.image_ids["app:1"] = "sha256:new"
     assert project.test() == "web"
+
+
+def test_a_store_that_came_back_empty_is_named(project, monkeypatch):
+    def observe(*_, **__):
+        found = up.plan(project.lab, lambda _: None, project.request).observed
+        return SimpleNamespace(live={key.name: one for key, one in found.items() if key.kind == "service"})
+
+    monkeypatch.setattr(old_code, "observe_services", observe)
+    monkeypatch.setattr(old_code, "_require_current_builds", lambda _: None)
+    redis = {"args": ["redis-server", "--save", ""]}
+    project.start(redis=redis)
+    assert (project.test(), project.guard.check_lab()) == ("", "")
+    project.declare(redis=redis | {"env": {"DEBUG": "1"}})
+    assert project.test() == "redis"
+    assert "redis was replaced for your edit and came back empty" in project.guard.check_lab()
 
 
 def test_a_pruned_job_is_not_repeated(project):

@@ -128,6 +128,19 @@ def test_a_running_lab_keeps_its_data_from_every_pending_edit(lab):
     assert lab.begin().ports() == {"db": set(), "cache": set(), "web": {80}}
 
 
+def test_an_edit_does_not_empty_a_store_that_saves_nothing(lab):
+    redis = SERVER | {"args": ["redis-server", "--save", ""]}
+    saving = SERVER | {"args": ["redis-server"]}
+    lab.declare(redis=redis, saving=saving)
+    lab.up()
+    lab.declare(redis=redis, saving=saving | EDITED)
+    assert "create_service saving" in lab.changes_by(lab.begin)
+    lab.declare(redis=redis | EDITED, saving=saving | EDITED)
+    assert "service/redis: its edit would empty it" in lab.refusal()
+    lab.up()
+    assert not lab.changes_by(lab.begin)
+
+
 @pytest.mark.parametrize("may_restart", [False, True])
 def test_a_running_lab_is_restarted_only_on_request(lab, may_restart):
     lab.declare(db=SERVER, seed=SEED, cache=SERVER | {"tmpfs": ["/data"]})
