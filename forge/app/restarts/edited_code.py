@@ -13,10 +13,12 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from forge.app.lab import LocatedLab
+from forge.app.restarts.python_imports import imported_files
 from forge.app.restarts.service_code import (
     CodeFolder,
     build_context,
     code_folders,
+    command_line,
     folder_of,
     is_known_server,
     named_files,
@@ -112,6 +114,7 @@ def find_edited_code(
             for edit, role in guess.edits(service, run):
                 is_own = _may_write(role, edit, run.started_at, started_before)
                 (edits if is_older and not is_own else doubtful).add(edit.path)
+            doubtful.update(guess.ignored_imports(service, run))
         for by_service, paths in ((found.files, edits), (found.doubtful, doubtful - edits)):
             if paths:
                 by_service[service.name] = sorted(os.path.relpath(path, lab.root.resolve()) for path in paths)
@@ -155,6 +158,7 @@ class _Guess:
         self._baselines = baselines
         self._not_code = not_code
         """Grows by the settings of known servers, and the outputs of all commands."""
+        self._imports: dict[str, set[Path]] = {}
         self._named: set[Path] = set()
         self._seen_by_jobs: list[Path] = []
         spec = lab.load().environment.spec
@@ -175,15 +179,30 @@ class _Guess:
         for edit, role in named_edits(self._lab, self._baselines, run, service):
             if edit.is_tracked or role is not FileRole.UNKNOWN:
                 found.append((edit, role))
+        imported = self._imported(service, roles)
         for folder in code_folders(service, self._lab.root):
             for edit in self._baselines.below(run, folder.top, Scope.PROJECT):
-                if edit.path not in roles and self._is_code(edit, service, folder):
+                if edit.path not in roles and (edit.path in imported or self._is_code(edit, service, folder)):
                     found.append((edit, _role_in(folder, edit.path)))
         for edit, known_role in found:
             # Sentinel rewrites its settings as it starts, and nobody has touched them since.
             is_early = changed_at(edit.path) < run.started_at + _START_UP_S
             if not (is_early and _is_rewritten_by_redis(edit.path)) and _is_text(edit.path):
                 yield edit, known_role
+
+    def ignored_imports(self, service: Service, run: Run) -> Iterator[Path]:
+        """Yield the changed files that a server imports and git ignores. A program may generate those."""
+        imported = self._imported(service, named_files(service, self._lab.root))
+        for edit in self._baselines.among(run, imported):
+            if changed_at(edit.path) > run.started_at + _START_UP_S and git_files.is_ignored(edit.path):
+                yield edit.path
+
+    def _imported(self, service: Service, roles: Mapping[Path, FileRole]) -> set[Path]:
+        if service.name not in self._imports:
+            scripts = [path for path, role in roles.items() if role is FileRole.CODE]
+            command = "" if service.image else command_line(service)
+            self._imports[service.name] = imported_files(scripts, command, folder_of(service, self._lab.root))
+        return self._imports[service.name]
 
     def _is_code(self, edit: Edit, service: Service, folder: CodeFolder) -> bool:
         """Whether a server may have read a file that its command does not name."""

@@ -355,3 +355,17 @@ def test_a_warning_lists_each_set_of_files_once():
     warning = edit_warning({"worker": ["a\x1b.py"], "web": ["a\x1b.py"], "clock": many})
     assert '9.py and 2 more changed after clock started; "a\\u001b.py" changed after web, worker' in warning
     assert warning.endswith("`praxis-forge service restart clock web worker`")
+
+
+@pytest.mark.parametrize("command", ["python3 web.py", "uvicorn web:app", "python3 -m web"])
+def test_an_imported_file_is_code_whatever_its_name(project, command):
+    web = "import os, ab_test as ab\nfrom src import (\n  shop,\n)\ndef check():\n    import lazy_test\n"
+    project.edit("web.py", text=f"{web}try:\n    from local import *\nexcept ImportError:\n    pass\n")
+    project.edit("src/shop.py", text="from .test_mode import ON")
+    project.edit(".gitignore", text="local.py\nother.py")
+    names = ("ab_test.py", "src/test_mode.py", "lazy_test.py", "web_test.py", "local.py", "other.py")
+    project.edit(*names, text="first")
+    project.start(web=WEB | {"command": command})
+    assert project.found() == EditedCode()
+    project.edit(*names)
+    assert project.found() == EditedCode({"web": ["ab_test.py", "src/test_mode.py"]}, {"web": ["local.py"]})
