@@ -40,14 +40,16 @@ def parallel_map[T, R](function: Callable[[T], R], items: Collection[T], workers
             raise
 
     with _pool(workers) as pool:
-        return list(pool.map(call, items))
+        futures = [pool.submit(call, item) for item in items]
+        _await_all(futures)
+    return [future.result() for future in futures]
 
 
 def all_at_once[T, R](function: Callable[[T], R], items: Collection[T]) -> dict[T, R]:
     """Call a function on every item, each in its own thread. An exception is raised when all finish."""
     with _pool(len(items) or 1) as pool:
         futures = {item: pool.submit(function, item) for item in items}
-        wait(futures.values())
+        _await_all(futures.values())
     return {item: future.result() for item, future in futures.items()}
 
 
@@ -57,7 +59,13 @@ def meanwhile[R](function: Callable[[], R]) -> Iterator[Future[R]]:
     with _pool(1) as pool:
         future = pool.submit(function)
         yield future
-        wait([future])
+        _await_all([future])
+
+
+def _await_all[R](futures: Collection[Future[R]]) -> None:
+    # Python misses a signal that arrives just before a wait begins, until that wait ends. So none is long.
+    while futures := wait(futures, CANCEL_POLL_S).not_done:
+        pass
 
 
 @contextmanager
@@ -66,6 +74,7 @@ def _pool(workers: int) -> Iterator[ThreadPoolExecutor]:
         try:
             yield pool
         except KeyboardInterrupt:
+            pool.shutdown(wait=False, cancel_futures=True)
             ctrl_c.pass_on()  # leaving the block waits for the running calls
             raise
 
