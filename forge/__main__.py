@@ -7,7 +7,7 @@ import signal
 import sys
 
 _LAZY_IMPORTERS = frozenset({"forge", "kubernetes", *sys.stdlib_module_names})
-"""The packages whose imports wait for their first use. The filter overrules even the `lazy` keyword."""
+"""The packages whose `import` statements are lazy on Python 3.15. All others are eager, even with `lazy`."""
 
 
 def main() -> None:

@@ -28,7 +28,7 @@ from forge.state import past_runs
 
 
 def data_in_memory(service: Service, volumes: Sequence[NamedVolume], command: Sequence[str]) -> str:
-    """Return the path of a service's first tmpfs that may hold data, or "" if it has none."""
+    """Return the path of a tmpfs whose data the service would lose when it stops, or ""."""
     paths = [mount.partition(":")[0] for mount in service.tmpfs or ()]
     in_memory = {volume.name for volume in volumes if volume.tmpfs}
     paths += [mount.target for mount in service.volumes if mount.name in in_memory]

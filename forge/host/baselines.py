@@ -89,14 +89,14 @@ class Baselines:
         return self._state_dir / f"cache/start-of-{service}.json"
 
     def store(self, top: Path, scope: Scope) -> str:
-        """Store the listing of a folder, and return its name. Raises OperationFailed FG0756."""
+        """Save a folder's list of files, and return the cache file's name. Raises OperationFailed FG0756."""
         listing = self.listing(top, scope)
         name = f"files-{hashlib.sha256(json.dumps(listing).encode()).hexdigest()[:16]}.json"
         cache_files.write(self._state_dir / "cache" / name, listing)
         return name
 
     def update(self, service: str, baseline: Baseline) -> None:
-        """Raises OperationFailed FG0756."""
+        """Save the baseline of a service's latest start. Raises OperationFailed FG0756."""
         cache_files.write(self._file(service), baseline.model_dump())
 
     def prune(self) -> None:

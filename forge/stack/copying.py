@@ -99,7 +99,7 @@ class DataStep(ObjectMetadata, ApplyStep):
         return self.from_ is not None
 
     def is_edited(self, sources: StepSources) -> bool:
-        """Whether the source has changed since it was copied. A source that is missing now has not."""
+        """Whether the object in `from` has changed since it was copied. If it is missing, the copy stays."""
         copied = self._copied(sources) if self.from_ else None
         if copied is None:
             return False

@@ -261,7 +261,7 @@ def _apply_typed(typed: dict[str, float], table: dict[str, Decimal], standard: d
 
 
 def _rates_for(prices: ModelPrice, prompt_tokens: int) -> dict[str, Decimal]:
-    """Return the rates for a prompt of this length. The last step that it exceeds applies to all tokens."""
+    """Return the rates for a prompt of this length. Past a threshold, all tokens cost the higher rate."""
     table = {}
     for key, rate in vars(prices).items():
         if isinstance(rate, Decimal):

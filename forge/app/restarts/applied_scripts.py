@@ -101,7 +101,7 @@ class AppliedScripts:
         return files, stores | {name for name in mounted if mounted[name] & volumes} or {""}
 
     def save(self) -> None:
-        """Raises OperationFailed FG0756."""
+        """Write the records to disk if they have changed. Raises OperationFailed FG0756."""
         if self.by_service != self._saved:
             ordinary: Mapping[str, object] = cache_files.read(self._file).get("", {})
             own = {name: one.model_dump() for name, one in self.by_service.items()}

@@ -165,7 +165,7 @@ class Jobs:
         return [image.build for image in built_images(self.desired[key], self.desired) if image.build]
 
     def _changed_inputs(self, key: Key) -> Iterator[tuple[Path, Path]]:
-        """Yield each build input that differs from that of the image that ran, with its context."""
+        """Yield (file, build context) for each file of the job's image that changed since the job ran."""
         now, run = self.inputs(key), self.finished[key]
         baseline = self._baselines.read(key.name)
         before = baseline.built_from if baseline.started_at == run.started_at else {}

@@ -1,4 +1,4 @@
-"""Decide which containers a command other than `up` may replace, with the files in their writable layers.
+"""Decide whether a command such as `test` may replace a container, which deletes the files that it wrote.
 
 Such files are usually a cache. But a pulled database without a `VOLUME` keeps its data there, so an edited
 setting alone does not allow it.

@@ -90,7 +90,7 @@ def cap_at_edge(
     clusters: tuple[str, str],
     caps: Iterable[EdgeCap],
 ) -> str:
-    """Return how to share the provider if one of an edge's *caps* covers it, or else ""."""
+    """Return advice on offering a paid API to other sites if one of an edge's *caps* limits it, or ""."""
     for cap in caps:
         if cap.model in models and cap.cluster in ("", *clusters):
             return (
