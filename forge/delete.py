@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 
 from forge.errors import OperationFailed
 from forge.plan.data_safety import losses
-from forge.plan.data_safety.deletion_policy import FLAG, Deletion, DeletionPolicy, DeletionRefused
+from forge.plan.data_safety.deletion_policy import Deletion, DeletionPolicy
 from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
@@ -37,12 +37,8 @@ def service(live: Observed, context: ApplyContext, successor: ServiceResource | 
     lost = () if is_accepted else host.written_files(live)
     if heir is not None:
         lost = losses.covered_files(lost, heir)
-    try:
-        policy.check(Deletion(str(live.key), live.owner == context.owner, holds_data=bool(lost)))
-    except DeletionRefused as refusal:
-        if has_layers:  # a plain `up` accepts this loss
-            refusal.hint = refusal.hint.replace(f" {FLAG}", "")
-        raise
+    is_ours = live.owner == context.owner
+    policy.check(Deletion(str(live.key), is_ours, holds_data=bool(lost), is_routine=has_layers))
     grace_s = STOP_GRACE_S if context.is_live_update else None
     forced_end = host.remove_service(live, grace_s, keeps_files=heir is not None)
     if not context.is_live_update:

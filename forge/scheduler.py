@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from forge.errors import ForgeError, Interrupted
 from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.reports.run import IDLE, ActionEvent, ActionEventType, ActionTiming, RunOutcome
+from forge.plan.reports.run import ActionEvent, ActionEventType, ActionTiming, Idle, RunOutcome
 from forge.plan.reports.text import need_text
 from forge.plan.step_traits import copies_an_object
 from forge.plan.values import Action, Condition, Desired, Key, Need, Verb
@@ -232,7 +232,9 @@ class _Scheduler:
         key = action.change.key
         if happening is ActionEventType.PROGRESS:
             self._last_texts[key] = text
-        elif happening in (ActionEventType.ACTED, ActionEventType.DONE) and self._last_texts.get(key) in IDLE:
+        elif happening in (ActionEventType.ACTED, ActionEventType.DONE) and isinstance(
+            self._last_texts.get(key), Idle
+        ):
             text = self._last_texts[key]
         self._work.on_event(ActionEvent(self._elapsed(), key, action.change.verb, happening, text))
 

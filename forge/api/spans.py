@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from forge.api.observations import FAULT, RESTORE, FaultSpan, TimelineEvent
+from forge.render.faults import fault_label
 from forge.state.activity import INJECTED, Activity
 
 
@@ -31,10 +32,7 @@ def spans_from_log(log: Iterable[Activity]) -> list[FaultSpan]:
             ended.append(replace(span, ending_at=ending_at, ended_at=entry.at))
         if entry.type == "fault":
             run_began = math.inf  # a run that was killed has no end, and no longer holds the lock
-            text = entry.text.removeprefix("fault ")
-            if text.startswith("partition"):
-                text = text.removesuffix(" (100% loss)")
-            active[entry.subject] = FaultSpan(entry.subject, text, entry.at)
+            active[entry.subject] = FaultSpan(entry.subject, fault_label(entry.text), entry.at)
     unfinished = [replace(span, ending_at=run_began) for span in active.values()]
     return sorted([*ended, *unfinished], key=lambda span: span.at)
 

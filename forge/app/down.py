@@ -48,6 +48,7 @@ from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError, UsageError
 from forge.frozen import Frozen
 from forge.host.files import LabFiles
+from forge.plan.causes import Reason, because
 from forge.plan.data_safety.deletion_policy import CLUSTER_DELETE, DOWN, DeletionPolicy
 from forge.plan.data_safety.losses import has_layers
 from forge.plan.diff import removal
@@ -59,6 +60,7 @@ from forge.plan.runtimes import traits_of
 from forge.plan.services.volumes import is_named_volume
 from forge.plan.teardown import with_teardown_order
 from forge.plan.values import Change, Key, Observed, Plan, Verb
+from forge.render.causes import cause_text
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.spec.compose.choice import NO_FLAGS, as_arguments
 from forge.state import location, past_runs, registry
@@ -288,7 +290,7 @@ def _plan_services(
 def _announce_services(plan: Plan, listener: RunListener) -> None:
     listener.plan(plan)
     for change in plan.kept:
-        listener.note(f"keeping {change.key}: {change.cause}")
+        listener.note(f"keeping {change.key}: {cause_text(change)}")
 
 
 def _plan(
@@ -319,7 +321,8 @@ def _plan(
     proposed = []
     for change in removal(state.owner, observed):
         if spared.get(change.key):
-            proposed.append(replace(change, cause=f"{change.cause}, because {spared[change.key]}"))
+            causes = because(Reason.DATA_SPARED, observed[change.key].id, spared[change.key])
+            proposed.append(replace(change, causes=causes))
         else:
             proposed.append(change)
     older = state.older_than_tests if retention.removes_tests(state) else ()
@@ -348,9 +351,9 @@ def _with_keys_kept(
         if change.key.kind not in OPENS_DATA or observed[change.key].kept:
             yield change
         elif volumes:
-            yield Change(Verb.KEEP, change.key, f"the data in {volumes[0]} may need it")
+            yield Change(Verb.KEEP, change.key, because(Reason.OPENS_DATA, volumes[0]))
         elif change.key in older:
-            yield Change(Verb.KEEP, change.key, "it is older than this test")
+            yield Change(Verb.KEEP, change.key, because(Reason.OLDER_THAN_TEST))
         else:
             yield change
 
@@ -360,7 +363,7 @@ def _announce(lab: LocatedLab, state: State, plan: Plan, listener: RunListener, 
         _announce_remembered_choice(lab, plan, listener.note)
     listener.plan(plan)
     for change in plan.kept:
-        listener.note(f"keeping {change.key}: {change.cause}")
+        listener.note(f"keeping {change.key}: {cause_text(change)}")
     ways = [] if retention.deletes_declared else ["`praxis-forge down -v`"]
     if traits_of(state.runtime).has_volumes:
         ways.append(f"`{state.runtime} volume rm NAME`")

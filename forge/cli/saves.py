@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from forge.app.run_options import RunListener
 from forge.cli.console import Console, clock
 from forge.errors import ForgeError
-from forge.plan.reports.run import UNCHANGED, ActionEvent, ActionEventType, RunOutcome
+from forge.plan.reports.run import ActionEvent, ActionEventType, Idle, RunOutcome
 from forge.plan.step_traits import only_waits
 from forge.plan.values import Key, Plan, Verb
 from forge.render.run import describe_event, not_ready_line
@@ -75,7 +75,9 @@ class SaveReport:
             self._note(f"{event.key}: {event.text}")
         if event.type in (ActionEventType.DONE, ActionEventType.FAILED, ActionEventType.SKIPPED):
             del self._active[event.key]
-        is_change = event.verb is not Verb.WAIT and event.text != UNCHANGED and event.key not in self._waits
+        is_change = (
+            event.verb is not Verb.WAIT and event.text != Idle.UNCHANGED and event.key not in self._waits
+        )
         if event.type is ActionEventType.DONE and is_change:
             self._done[event.key] = describe_event(event)
 

@@ -91,7 +91,7 @@ def _desired(resource: ClusterResource, spec: Environment, context: PlanContext)
     return Desired(
         key=Key(KIND, resource.name),
         name=resource.full_name,
-        fingerprint=fingerprint(replace(resource, pool=None, images={}, loads=())),
+        fingerprint=fingerprint(resource),
         resource=replace(resource, kind_config=config),
         needs=tuple(sorted(needs)),
         replaces_with=(_LAB,) if on_network and resource.driver is Driver.KIND else (),

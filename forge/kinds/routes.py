@@ -12,7 +12,7 @@ from forge.plan.fingerprint import fingerprint
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters, PlanContext
 from forge.plan.network.flat_network import ranges_of
 from forge.plan.resources import FlatMember, RoutesResource
-from forge.plan.values import Change, Desired, Key, Need, Observed
+from forge.plan.values import Change, Desired, Key, Need, Observed, Phase
 from forge.spec.fields import DEFAULT_ZONE
 from forge.spec.model import Cluster, Environment
 from forge.stack.coredns import await_coredns, edit_corefile, read_corefile
@@ -75,7 +75,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     context.clusters.set_routes(resource.own.name, resource)
     kube, zones = context.kube(resource.own.name), _zones(resource)
     is_edited = edit_corefile(lambda text: with_flat_zones(text, zones), kube, context.tools.now())
-    if resource.has_cni and (is_edited or observed is None or observed.detail):
+    if resource.has_cni and (is_edited or observed is None or observed.phase is Phase.BROKEN):
         await_coredns(kube, context.cancel, context.progress)
     return ApplyResult(kube.identity())
 

@@ -6,9 +6,9 @@ operation, a passed health gate, a stop that the user requested, or the inputs o
 
 import posixpath
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
 
 from forge.errors import NotOurs, UsageError
+from forge.plan.causes import Causes, Reason, because
 from forge.plan.images.build_inputs import changed_inputs_text
 from forge.plan.kinds import TRAITS
 from forge.plan.resources import ServiceResource
@@ -22,13 +22,11 @@ from forge.plan.values import (
     Observed,
     Owner,
     Phase,
-    Reason,
     Recorded,
     RecordPhase,
     Verb,
 )
 
-DIFFERS = "configuration differs"
 _KIND_ORDER = tuple(TRAITS)
 
 
@@ -52,9 +50,9 @@ def diff(
     for key, live in observed.items():
         if live.owner == owner and key not in wanted:
             changes[key] = (
-                Change(Verb.KEEP, key, "only `down` deletes volumes")
+                Change(Verb.KEEP, key, because(Reason.ONLY_DOWN_DELETES))
                 if key.traits.is_storage
-                else Change(Verb.REMOVE, key, "no longer in forge.yaml")
+                else Change(Verb.REMOVE, key, because(Reason.UNDECLARED))
             )
     changes = _skip_deleted_clusters(changes, observed)
     _propagate_replacements(wanted, observed, changes)
@@ -78,9 +76,9 @@ def removal(owner: Owner, observed: Mapping[Key, Observed]) -> tuple[Change, ...
     """
     mine = [key for key, live in observed.items() if live.owner == owner]
     changes = {
-        key: Change(Verb.KEEP, key, f"its data stays in {observed[key].id}")
+        key: Change(Verb.KEEP, key, because(Reason.DATA_STAYS, observed[key].id))
         if key.traits.is_storage and observed[key].kept
-        else Change(Verb.REMOVE, key, "down")
+        else Change(Verb.REMOVE, key, because(Reason.DOWN))
         for key in sorted(mine, key=_sort_key)
     }
     return tuple(_skip_deleted_clusters(changes, observed).values())
@@ -98,8 +96,7 @@ def _skip_deleted_clusters(changes: dict[Key, Change], observed: Mapping[Key, Ob
         if change.verb is not Verb.REMOVE or key.cluster is None:
             left[key] = change
         elif observed[key].needs_lab:
-            cause = f"{change.cause}; runs its undo command"
-            left[key] = replace(change, cause=cause, reason=Reason.REMOVED_WITH_UNDO)
+            left[key] = change.also(because(Reason.RUNS_UNDO))
         elif key.cluster not in deleted:
             left[key] = change
     return left
@@ -192,18 +189,18 @@ def change_of(desired: Desired, found: Observed | None, recorded: Recorded | Non
     if not desired.owned:
         return _unowned(desired, found, recorded)
     if desired.in_place and found.phase is Phase.BROKEN:
-        return Change(Verb.UPDATE, key, found.detail or "its creation did not finish")
+        return Change(Verb.UPDATE, key, _drift(found))
     if not desired.fingerprint:
-        return Change(Verb.UPDATE, key, "depends on values known only during `up`")
+        return Change(Verb.UPDATE, key, because(Reason.VALUES_UNKNOWN))
     if found.fingerprint != desired.fingerprint:
         is_reused = key.traits.is_storage and found.fingerprint is None
         if is_reused:
-            return Change(_fix_verb(desired), key, "reuses its data")
-        return Change(_fix_verb(desired), key, DIFFERS, reason=Reason.EDITED)
+            return Change(_fix_verb(desired), key, because(Reason.REUSES_DATA))
+        return Change(_fix_verb(desired), key, because(Reason.EDITED))
     if recorded is not None and recorded.phase is RecordPhase.REMOVING:
-        return Change(_fix_verb(desired), key, "its removal was interrupted")
+        return Change(_fix_verb(desired), key, because(Reason.REMOVAL_UNFINISHED))
     if found.phase is Phase.BROKEN:
-        return Change(Verb.REPLACE, key, found.detail or "its creation did not finish")
+        return Change(Verb.REPLACE, key, _drift(found))
     return _running(desired, found, recorded)
 
 
@@ -211,18 +208,22 @@ def _unowned(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
     """Return the change for an image that already exists: KEEP, or UPDATE if the lab must rebuild it."""
     key = desired.key
     if not desired.in_place:
-        return Change(Verb.KEEP, key, "present")
+        return Change(Verb.KEEP, key, because(Reason.PRESENT))
     if desired.always_runs:
-        return Change(Verb.UPDATE, key, "requested with --rebuild")
+        return Change(Verb.UPDATE, key, because(Reason.REBUILD_REQUESTED))
     if recorded is None:
-        return Change(Verb.UPDATE, key, "not built by this lab yet")
+        return Change(Verb.UPDATE, key, because(Reason.NEVER_BUILT))
     if recorded.phase is not RecordPhase.CREATED:
-        return Change(Verb.UPDATE, key, "its last build did not finish")
+        return Change(Verb.UPDATE, key, because(Reason.BUILD_UNFINISHED))
     if recorded.fingerprint != desired.fingerprint:
-        return Change(Verb.UPDATE, key, changed_inputs_text(found))
+        return Change(Verb.UPDATE, key, because(Reason.INPUTS_CHANGED, changed_inputs_text(found)))
     if found.phase is Phase.BROKEN:
-        return Change(Verb.UPDATE, key, found.detail)
-    return Change(Verb.KEEP, key, "present")
+        return Change(Verb.UPDATE, key, _drift(found))
+    return Change(Verb.KEEP, key, because(Reason.PRESENT))
+
+
+def _drift(broken: Observed) -> Causes:
+    return because(Reason.DRIFT, broken.detail) if broken.detail else because(Reason.CREATION_UNFINISHED)
 
 
 def _fix_verb(desired: Desired) -> Verb:
@@ -231,10 +232,10 @@ def _fix_verb(desired: Desired) -> Verb:
 
 def _missing(desired: Desired, recorded: Recorded | None) -> Change:
     if not desired.start:
-        return Change(Verb.KEEP, desired.key, "does not start by itself (autoStart: false)")
+        return Change(Verb.KEEP, desired.key, because(Reason.NO_AUTO_START))
     if recorded is not None and recorded.phase is RecordPhase.CREATED and desired.owned:
-        return Change(Verb.CREATE, desired.key, "not found, though it was created earlier")
-    return Change(Verb.CREATE, desired.key, "not found")
+        return Change(Verb.CREATE, desired.key, because(Reason.LOST))
+    return Change(Verb.CREATE, desired.key, because(Reason.NOT_FOUND))
 
 
 def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Change:
@@ -242,31 +243,31 @@ def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
     key = desired.key
     match found.phase:
         case Phase.PRESENT:
-            return Change(Verb.KEEP, key, "present")
+            return Change(Verb.KEEP, key, because(Reason.PRESENT))
         case Phase.COMPLETED if recorded is not None and recorded.resume:
-            return Change(Verb.START, key, "the lab is being restarted")
+            return Change(Verb.START, key, because(Reason.LAB_RESTARTS))
         case Phase.COMPLETED if found.mark is Mark.EXITED:
-            return Change(Verb.KEEP, key, found.detail, reason=Reason.EXITED)
+            return Change(Verb.KEEP, key, because(Reason.EXITED))
         case Phase.COMPLETED:
-            return Change(Verb.KEEP, key, "completed")
+            return Change(Verb.KEEP, key, because(Reason.COMPLETED))
         case Phase.FAILED if found.mark is Mark.REPEAT_FAILED:
-            return Change(Verb.KEEP, key, Mark.REPEAT_FAILED.value)
+            return Change(Verb.KEEP, key, because(Reason.REPEAT_FAILED))
         case Phase.STOPPED | Phase.FAILED if not desired.start:
-            return Change(Verb.KEEP, key, "does not start by itself (autoStart: false)")
+            return Change(Verb.KEEP, key, because(Reason.NO_AUTO_START))
         case Phase.STOPPED if found.mark is Mark.UNREACHABLE:
-            return Change(Verb.START, key, Mark.UNREACHABLE.value)
+            return Change(Verb.START, key, because(Reason.UNREACHABLE))
         case Phase.STOPPED:
-            return Change(Verb.START, key, "it is stopped")
+            return Change(Verb.START, key, because(Reason.STOPPED))
         case Phase.FAILED:
-            return Change(Verb.START, key, f"it exited with {found.exit_code}")
+            return Change(Verb.START, key, because(Reason.FAILED, found.exit_code))
         case Phase.STARTING if desired.start:
-            return Change(Verb.WAIT, key, "it keeps exiting")
+            return Change(Verb.WAIT, key, because(Reason.KEEPS_EXITING))
         case _:
             if desired.gated and not (recorded is not None and recorded.ready):
-                return Change(Verb.WAIT, key, "not seen healthy yet")
+                return Change(Verb.WAIT, key, because(Reason.NEVER_HEALTHY))
             if desired.gated and recorded is not None and (found.started_at or 0.0) > recorded.at > 0.0:
-                return Change(Verb.WAIT, key, "restarted since its last health check")
-            return Change(Verb.KEEP, key, "running")
+                return Change(Verb.WAIT, key, because(Reason.RESTARTED))
+            return Change(Verb.KEEP, key, because(Reason.RUNNING))
 
 
 def _propagate_replacements(
@@ -277,9 +278,9 @@ def _propagate_replacements(
         for base in desired.replaces_with:
             forced = base in changes and changes[base].verb in (Verb.REPLACE, Verb.CREATE)
             if forced and key in observed and changes[key].verb not in (Verb.REPLACE, Verb.CREATE):
-                word = "is replaced" if changes[base].verb is Verb.REPLACE else "is recreated"
+                reason = Reason.BASE_REPLACED if changes[base].verb is Verb.REPLACE else Reason.BASE_RECREATED
                 verb = Verb.CREATE if key.cluster is not None else Verb.REPLACE
-                changes[key] = Change(verb, key, f"{base} {word}")
+                changes[key] = Change(verb, key, because(reason, base))
 
 
 def _propagate_updates(wanted: Mapping[Key, Desired], changes: dict[Key, Change]) -> None:
@@ -296,7 +297,7 @@ def _propagate_updates(wanted: Mapping[Key, Desired], changes: dict[Key, Change]
                 continue
             base = next((b for b in desired.follows if _is_changing(changes.get(b))), None)
             if base is not None:
-                changes[key] = Change(Verb.UPDATE, key, f"depends on {base}")
+                changes[key] = Change(Verb.UPDATE, key, because(Reason.DEPENDENCY_CHANGES, base))
                 waiting = True
 
 
@@ -318,7 +319,7 @@ def _recheck_health(
         queue += [(dependent, cluster) for dependent in dependents.pop(key, ())]
         is_running = key in observed and observed[key].phase is Phase.RUNNING
         if wanted[key].gated and is_running and changes[key].verb is Verb.KEEP:
-            changes[key] = Change(Verb.WAIT, key, f"{cluster} starts")
+            changes[key] = Change(Verb.WAIT, key, because(Reason.CLUSTER_STARTS, cluster))
 
 
 def _note_swapped_volumes(
@@ -331,8 +332,7 @@ def _note_swapped_volumes(
             sources = {posixpath.normpath(mount.target): mount.source for mount in desired.resource.mounts}
             for target, old in observed[key].volumes.items():
                 if old not in sources.values() and (target in sources or old in named):
-                    note = f"the data now at {target} is not copied, and stays in volume {old}"
-                    changes[key] = replace(changes[key], cause=f"{changes[key].cause}; {note}")
+                    changes[key] = changes[key].also(because(Reason.VOLUME_SWAPPED, target, old))
 
 
 def _note_abandoned_volumes(observed: Mapping[Key, Observed], changes: dict[Key, Change]) -> None:
@@ -344,9 +344,7 @@ def _note_abandoned_volumes(observed: Mapping[Key, Observed], changes: dict[Key,
     for key in [key for key, change in changes.items() if change.verb is Verb.REMOVE]:
         for target, volume in observed[key].volumes.items():
             if volume not in lasting and not volume.startswith(CACHE_VOLUMES):
-                note = f"under another name it starts without the data at {target}"
-                note += f", which stays in volume {volume} until `down`"
-                changes[key] = replace(changes[key], cause=f"{changes[key].cause}; {note}")
+                changes[key] = changes[key].also(because(Reason.VOLUME_ABANDONED, target, volume))
 
 
 def _is_changing(change: Change | None) -> bool:

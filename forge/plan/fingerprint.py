@@ -13,17 +13,16 @@ import hashlib
 import hmac
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import Field, fields, is_dataclass, replace
 from typing import Any
 
 from forge.plan.resources import (
+    HASHED_AS_EMPTY,
     HASHED_IF_SET,
     NOT_HASHED,
-    HealthCheck,
     LabResource,
     Mount,
-    PullPolicy,
     Resource,
     Secret,
 )
@@ -41,6 +40,15 @@ def fingerprint(resource: Resource | LabResource) -> str:
     """
     text = json.dumps(_plain(resource), sort_keys=True, separators=(",", ":"), ensure_ascii=False)
     return hashlib.sha256(text.encode()).hexdigest()[:LENGTH]
+
+
+def hashed_settings(resource: Resource | LabResource) -> set[str]:
+    """Return the names of the settings of forge.yaml that can change a resource's fingerprint."""
+    names: set[str] = set()
+    for field in fields(resource):
+        if not (_has(field, NOT_HASHED) or _has(field, HASHED_AS_EMPTY)):
+            names.update(field.metadata.get("settings", [field.name]))
+    return names
 
 
 def keyed[T: (Desired, Observed, Recorded)](item: T, key: bytes) -> T:
@@ -71,18 +79,24 @@ def _prefix(key: bytes) -> str:
     return hmac.digest(key, b"id", "sha256").hex()[:8] + "-"
 
 
-def _is_hashed(field: Field[Any], value: object) -> bool:
-    if field.metadata == HASHED_IF_SET:
-        return bool(value != field.default)
-    return field.metadata != NOT_HASHED
+def _has(field: Field[Any], rule: Mapping[str, object]) -> bool:
+    return rule.items() <= field.metadata.items()
+
+
+def _hashed_fields(record: Any) -> Iterator[tuple[str, object]]:
+    for field in fields(record):
+        value = getattr(record, field.name)
+        if _has(field, NOT_HASHED) or (_has(field, HASHED_IF_SET) and value == field.default):
+            continue
+        if _has(field, HASHED_AS_EMPTY):
+            value = {} if isinstance(value, Mapping) else None
+        yield field.name, value
 
 
 def _plain(value: Any) -> Any:
     match value:
         case Secret():
             return value.reveal()
-        case HealthCheck() | PullPolicy():
-            return None
         case Mount():
             return [value.source, value.target, value.read_only, *value.options]
         case Mapping():
@@ -90,11 +104,7 @@ def _plain(value: Any) -> Any:
         case tuple() | list():
             return [_plain(v) for v in value]
         case _ if is_dataclass(value):
-            named = {
-                f.name: _plain(getattr(value, f.name))
-                for f in fields(value)
-                if _is_hashed(f, getattr(value, f.name))
-            }
+            named = {name: _plain(inner) for name, inner in _hashed_fields(value)}
             return {"": type(value).__name__, **named}
         case _:
             return value

@@ -90,4 +90,4 @@ def _tasks_after(desired: Desired) -> list[Task]:
 
 def _task(task: Task, subject: Key, needs: tuple[Need, ...]) -> Action:
     verb = Verb.WAIT if task.is_wait else Verb.UPDATE
-    return Action(Change(verb, Key.of(task.value, str(subject)), ""), needs)
+    return Action(Change(verb, Key.of(task.value, str(subject))), needs)

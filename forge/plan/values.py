@@ -6,11 +6,12 @@ diff(desired, observed, recorded) -> Change                 order(changes) -> Ac
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from enum import Enum, StrEnum, auto
+from enum import Enum, StrEnum
 from typing import cast
 
 from forge.frozen import Frozen
 from forge.plan.applied_fields import FieldEdit, Fields
+from forge.plan.causes import Causes, Reason
 from forge.plan.kinds import NO_TRAITS, TRAITS, KindName, KindTraits
 from forge.plan.objects import UNDO, CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import LabResource, Resource
@@ -375,17 +376,6 @@ class Loss(Frozen):
         return not (self.is_routine or self.is_conditional or self.is_guess)
 
 
-class Reason(Enum):
-    """The causes of a change that rules and the JSON depend on."""
-
-    OTHER = auto()
-    EDITED = auto()
-    """The resource's configuration differs from that with which it was made."""
-    REMOVED_WITH_UNDO = auto()
-    EXITED = auto()
-    """A service is kept although it may be a server that is down: see `Mark.EXITED`."""
-
-
 class Change(Frozen):
     """A planned action on one resource, such as creating or replacing it, with its cause.
 
@@ -393,8 +383,7 @@ class Change(Frozen):
     does nothing.
 
     Attributes:
-        cause: Why the change is needed, for the user. Rules read `reason` instead.
-        reruns_hook: True if an unchanged Helm release is upgraded because a hook runs a rebuilt image.
+        causes: Why the change is needed. An action that no plan shows has none.
         only_restarts: True if a step is unchanged, so that only its workloads restart and it is not applied
             again.
         edits: The settings that have changed.
@@ -403,13 +392,18 @@ class Change(Frozen):
 
     verb: Verb
     key: Key
-    cause: str
+    causes: Causes = ()
     losses: tuple[Loss, ...] = ()
     only_restarts: bool = field(default=False, compare=False)
-    reruns_hook: bool = field(default=False, compare=False)
     edits: tuple[FieldEdit, ...] = field(default=(), compare=False)
     are_edits_unknown: bool = field(default=False, compare=False)
-    reason: Reason = field(default=Reason.OTHER, compare=False)
+
+    def has(self, reason: Reason) -> bool:
+        return any(cause.reason is reason for cause in self.causes)
+
+    def also(self, causes: Causes) -> Change:
+        """Return a copy with further causes, each of which is listed once."""
+        return replace(self, causes=tuple(dict.fromkeys(self.causes + causes)))
 
     @property
     def data_loss(self) -> str:

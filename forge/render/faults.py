@@ -93,3 +93,9 @@ def fault_json(fault: Fault) -> dict[str, Any]:
             "pods": [pod.name for pod in pod_traffic.pods],
         }
     return found
+
+
+def fault_label(logged: str) -> str:
+    """Shorten a fault's line in the activity log to a label for reports, such as `partition a:b`."""
+    label = logged.removeprefix("fault ")
+    return label.removesuffix(" (100% loss)") if label.startswith("partition") else label

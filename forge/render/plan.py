@@ -4,9 +4,10 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from forge.plan.diff import DIFFERS
+from forge.plan.causes import Reason
 from forge.plan.reports.text import need_text
-from forge.plan.values import Change, Desired, Plan, Reason, Verb
+from forge.plan.values import Change, Desired, Plan, Verb
+from forge.render.causes import cause_text
 from forge.render.style import Style
 from forge.spec.redaction.values import MASK
 
@@ -19,11 +20,8 @@ MARKS: Final = {
     Verb.REMOVE: "-",
     Verb.KEEP: "=",
 }
-_SELF_EVIDENT: Final = ("not found", "present", "running", "down")
-"""The causes of a planned change that are not printed, because they are obvious.
-
-For example, a resource that is to be created has the cause `not found`.
-"""
+_OBVIOUS: Final = (Reason.NOT_FOUND, Reason.PRESENT, Reason.RUNNING, Reason.DOWN)
+"""The reasons that are not printed if they stand alone, because the verb already implies them."""
 _TOTALS: Final = {
     Verb.CREATE: "create",
     Verb.START: "start",
@@ -58,7 +56,7 @@ def changed_lines(plan: Plan, style: Style) -> tuple[str, ...]:
     them.
     """
     changes = [action.change for action in plan.actions]
-    explained = [change for change in changes if change.data_loss or change.cause not in _SELF_EVIDENT]
+    explained = [change for change in changes if change.data_loss or not _is_obvious(change)]
     return (*_lines(explained, plan, style), counts(plan))
 
 
@@ -73,7 +71,7 @@ def counts(plan: Plan) -> str:
     verbs = [action.change.verb for action in plan.actions]
     if not verbs and not plan.kept:
         return "Nothing to do."
-    exited = [str(change.key) for change in plan.kept if change.reason is Reason.EXITED]
+    exited = [str(change.key) for change in plan.kept if change.has(Reason.EXITED)]
     if not verbs and exited:
         return f"Nothing to apply. No longer running: {', '.join(exited)}."
     if not verbs:
@@ -91,7 +89,7 @@ def plan_json(plan: Plan) -> dict[str, Any]:
                 "verb": action.change.verb.value,
                 "kind": action.change.key.kind,
                 "name": action.change.key.name,
-                "cause": action.change.cause,
+                "cause": cause_text(action.change),
                 "dataLoss": action.change.data_loss or None,
                 "after": [need_text(need) for need in action.after],
                 "fields": _edits_json(action.change),
@@ -102,7 +100,7 @@ def plan_json(plan: Plan) -> dict[str, Any]:
             {"action": str(action.change.key), "after": [need_text(need) for need in action.after]}
             for action in plan.schedule
         ],
-        "unchanged": [{"kind": c.key.kind, "name": c.key.name, "cause": c.cause} for c in plan.kept],
+        "unchanged": [{"kind": c.key.kind, "name": c.key.name, "cause": cause_text(c)} for c in plan.kept],
         "counts": {
             verb.value: sum(action.change.verb is verb for action in plan.actions)
             for verb in Verb
@@ -117,15 +115,18 @@ def _lines(changes: Sequence[Change], plan: Plan, style: Style) -> Iterator[str]
     for change in changes:
         colour = _COLOURS[change.verb]
         mark = style.paint(f"{MARKS[change.verb]:>3}", colour)
-        cause = "" if change.cause in _SELF_EVIDENT else change.cause
-        if change.edits:
-            cause = cause.removeprefix(DIFFERS).removeprefix("; ")
+        said_below = [Reason.EDITED] if change.edits else []
+        cause = "" if _is_obvious(change) else cause_text(change, without=said_below)
         text = "; ".join(filter(None, (cause, style.paint(change.data_loss, "red"))))
         if subject := _subject(plan.desired.get(change.key)):
             text = f"{text} ({subject})" if text else subject
         verb = f"{change.verb:<8}" if text else str(change.verb)
         yield f"{mark} {change.key!s:<{width}}  {style.paint(verb, colour)} {text}".rstrip()
         yield from (f"      {line}" for line in _edit_lines(change))
+
+
+def _is_obvious(change: Change) -> bool:
+    return len(change.causes) == 1 and change.causes[0].reason in _OBVIOUS
 
 
 def _edit_lines(change: Change) -> Iterator[str]:
@@ -145,7 +146,7 @@ def _edit_lines(change: Change) -> Iterator[str]:
 
 
 def _is_forced(change: Change) -> bool:
-    return change.verb is Verb.REPLACE and change.reason is Reason.EDITED
+    return change.verb is Verb.REPLACE and change.has(Reason.EDITED)
 
 
 def _edits_json(change: Change) -> list[dict[str, Any]] | None:

@@ -6,7 +6,7 @@ Each action's result is printed once, and an action that takes long reports what
 from dataclasses import dataclass
 
 from forge.notes import WarningNote
-from forge.plan.reports.run import IDLE, VERBOSE_ONLY, ActionEvent, ActionEventType
+from forge.plan.reports.run import VERBOSE_ONLY, ActionEvent, ActionEventType, Idle
 from forge.plan.values import Key, Verb
 
 _LONG_WAIT_S = 5.0
@@ -77,7 +77,7 @@ def _is_news(event: ActionEvent) -> bool:
     The output of an `exec` step is printed at once. So are most other progress messages, except those of a
     step that is being created, messages about waiting, and the byte counts of an image pull.
     """
-    if event.type is not ActionEventType.PROGRESS or event.text in IDLE:
+    if event.type is not ActionEventType.PROGRESS or event.text in Idle:
         return False
     if event.key.kind == "step" and event.key.name.endswith("-exec"):
         return True

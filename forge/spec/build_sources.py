@@ -4,7 +4,14 @@ from typing import Annotated, Self
 
 from pydantic import Field, model_validator
 
-from forge.spec.fields import ImageName, MountSource, RelativePath, SpecModel, Text, field_error
+from forge.spec.fields import (
+    ImageName,
+    MountSource,
+    RelativePath,
+    SpecModel,
+    Text,
+    missing_field_error,
+)
 
 ContextName = Annotated[Text, Field(pattern=r"^[^\s=]+$")]
 _Id = Annotated[Text, Field(pattern=r"^[\w./-]+$")]
@@ -25,7 +32,7 @@ class BuildContext(SpecModel):
     @model_validator(mode="after")
     def _has_one_source(self) -> Self:
         if [self.path, self.image, self.url].count(None) != 2:
-            raise field_error("FG0104", "needs exactly one of path, image and url")
+            raise missing_field_error("FG0104", "needs exactly one of path, image and url")
         return self
 
 
@@ -43,7 +50,7 @@ class BuildSecret(SpecModel):
     @model_validator(mode="after")
     def _has_one_source(self) -> Self:
         if (self.file is None) == (self.value is None):
-            raise field_error("FG0104", "needs either file or value")
+            raise missing_field_error("FG0104", "needs either file or value")
         return self
 
 

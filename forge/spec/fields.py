@@ -61,6 +61,11 @@ def field_error(code: LiteralString, message: str, help: str = "") -> PydanticCu
     return PydanticCustomError(code, "{text}", {"text": message, "help": help})
 
 
+def missing_field_error(code: LiteralString, message: str, help: str = "") -> PydanticCustomError:  # noqa: A002
+    """Like `field_error`, for a model that lacks a field. It is not reported if that field is invalid."""
+    return PydanticCustomError(code, "{text}", {"text": message, "help": help, "missing": True})
+
+
 def or_string(schema: JsonSchemaValue, handler: GetJsonSchemaHandler, description: str) -> JsonSchemaValue:
     """Extend a model's JSON Schema so that it also accepts a plain string as a short form."""
     target = handler.resolve_ref_schema(schema)

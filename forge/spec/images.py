@@ -21,6 +21,7 @@ from forge.spec.fields import (
     SpecModel,
     Text,
     field_error,
+    missing_field_error,
 )
 from forge.spec.parser.nodes import ListNode, Node, ScalarNode, at, child
 
@@ -162,7 +163,7 @@ class LiveUpdateRule(SpecModel):
     def _signal_has_receivers(self) -> Self:
         if self.signal and not self.reload:
             help_ = "name what gets the signal, such as reload: [deployment/web]"
-            raise field_error("FG0857", "`signal` needs `reload`", help_)
+            raise missing_field_error("FG0857", "`signal` needs `reload`", help_)
         return self
 
 

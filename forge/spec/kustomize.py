@@ -4,7 +4,7 @@ from typing import Self
 
 from pydantic import Field, model_validator
 
-from forge.spec.fields import Flag, NonBlank, RelativePath, SpecModel, Text, field_error
+from forge.spec.fields import Flag, NonBlank, RelativePath, SpecModel, Text, field_error, missing_field_error
 
 
 class ImageOverride(SpecModel):
@@ -54,5 +54,7 @@ class Patch(SpecModel):
     @model_validator(mode="after")
     def _has_one_source(self) -> Self:
         if (self.patch is None) == (self.path is None):
-            raise field_error("FG0105", "a patch needs either `patch` or `path`", "set exactly one of them")
+            raise missing_field_error(
+                "FG0105", "a patch needs either `patch` or `path`", "set exactly one of them"
+            )
         return self

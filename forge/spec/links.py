@@ -7,7 +7,7 @@ from typing import Annotated, Final, Self
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from forge.durations import seconds
-from forge.spec.fields import DurationOrZero, SpecModel, Text, field_error
+from forge.spec.fields import DurationOrZero, SpecModel, Text, field_error, missing_field_error
 
 MAX_DELAY_S: Final = 60.0
 MAX_NAMES: Final = 32
@@ -75,9 +75,11 @@ class Link(SpecModel):
     def _complete(self) -> Self:
         one_way = self.from_ or self.to
         if not (self.from_ and self.to and not self.between if one_way else len(self.between) > 1):
-            raise field_error("FG0165", "needs either two or more names in between, or both from and to")
+            raise missing_field_error(
+                "FG0165", "needs either two or more names in between, or both from and to"
+            )
         if (self.delay, self.jitter, self.loss, self.rate) == (None,) * 4:
-            raise field_error("FG0165", "needs a delay, jitter, loss or rate")
+            raise missing_field_error("FG0165", "needs a delay, jitter, loss or rate")
         return self
 
     @property

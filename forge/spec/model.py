@@ -28,6 +28,7 @@ from forge.spec.fields import (
     Text,
     Zone,
     field_error,
+    missing_field_error,
 )
 from forge.spec.forwards import Forward
 from forge.spec.images import Image
@@ -71,7 +72,7 @@ class PinnedManifest(SpecModel):
     @model_validator(mode="after")
     def _one(self) -> Self:
         if (self.url is None) == (self.path is None):
-            raise field_error("FG0105", "needs either url or path")
+            raise missing_field_error("FG0105", "needs either url or path")
         if self.url is not None and self.sha256 is None:
             raise field_error("FG0105", "sha256 is required with url")
         return self

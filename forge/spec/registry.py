@@ -5,7 +5,7 @@ from typing import Annotated, Final, Self
 
 from pydantic import AfterValidator, Field, model_validator
 
-from forge.spec.fields import Flag, ImageName, Integer, SpecModel, Text, field_error
+from forge.spec.fields import Flag, ImageName, Integer, SpecModel, Text, field_error, missing_field_error
 from forge.spec.images import qualify
 
 LOCAL: Final = "local-registry"
@@ -52,7 +52,7 @@ class Cache(SpecModel):
     @model_validator(mode="after")
     def _has_whole_login(self) -> Self:
         if bool(self.username) != bool(self.password):
-            raise field_error("FG0851", "a login needs both username and password")
+            raise missing_field_error("FG0851", "a login needs both username and password")
         return self
 
     @property

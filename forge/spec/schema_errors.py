@@ -77,7 +77,9 @@ def translate_error(error: ErrorDetails, source: Source) -> SchemaViolation:
     path, root = source.original(path), source.root
     kind, context = error["type"], error.get("ctx") or {}
     if kind.startswith("FG"):
-        return SchemaViolation(kind, context["text"], path, context["help"], on_key)
+        return SchemaViolation(
+            kind, context["text"], path, context["help"], on_key, missing="missing" in context
+        )
     if kind == "extra_forbidden":
         return _unknown_key(path, root)
     if kind == "missing":

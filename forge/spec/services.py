@@ -41,6 +41,7 @@ from forge.spec.fields import (
     SpecModel,
     Text,
     field_error,
+    missing_field_error,
     or_string,
 )
 from forge.spec.lifetime import Lifetime
@@ -186,9 +187,11 @@ class Volume(SpecModel):
     @model_validator(mode="after")
     def _has_one_source(self) -> Self:
         if (self.source is None) == (self.name is None):
-            raise field_error("FG0105", "a volume needs either a source or a name")
+            raise missing_field_error("FG0105", "a volume needs either a source or a name")
         if self.name is not None and self.restart_on_change:
-            raise field_error("FG0104", "restartOnChange needs a source", "remove it from the named volume")
+            raise missing_field_error(
+                "FG0104", "restartOnChange needs a source", "remove it from the named volume"
+            )
         return self
 
 
@@ -216,11 +219,11 @@ class HealthCheck(SpecModel):
     @model_validator(mode="after")
     def _complete(self) -> Self:
         if self.type == "exec" and not (self.command and self.command[0].strip()):
-            raise field_error("FG0105", "an exec health check needs a command")
+            raise missing_field_error("FG0105", "an exec health check needs a command")
         if self.type == "image" and (self.command or self.port):
             raise field_error("FG0104", "an image's health check has its own command", "use type: exec")
         if self.type in ("tcp", "http") and self.port is None:
-            raise field_error("FG0105", f"a {self.type} health check needs a port")
+            raise missing_field_error("FG0105", f"a {self.type} health check needs a port")
         return self
 
     @property
@@ -365,9 +368,11 @@ class Service(ContainerSettings, _CommonSettings):
             help_ = 'set restart: "no" or on-failure, or remove job'
             raise field_error("FG0104", f"a job with restart: {self.restart} would never end", help_)
         if self.max_restarts and self.restart != "on-failure":
-            raise field_error("FG0104", "maxRestarts needs restart: on-failure")
+            raise missing_field_error("FG0104", "maxRestarts needs restart: on-failure")
         if (self.aliases or self.address) and self.network != "environment":
-            raise field_error("FG0104", "a service with aliases or an address needs network: environment")
+            raise missing_field_error(
+                "FG0104", "a service with aliases or an address needs network: environment"
+            )
         return self
 
     @property

@@ -100,9 +100,7 @@ def _attempt(data: object) -> tuple[Environment | None, list[ErrorDetails]]:
 
 def _is_follow_on(found: SchemaViolation, gone: Mapping[Path, SchemaViolation]) -> bool:
     """Whether a schema violation only reports the absence of an element that was dropped as invalid."""
-    # A model's own check reports a missing field in words such as "needs either file or value".
-    is_absence = found.missing or "needs" in found.message.split()
-    return is_absence and any(path[: len(found.path)] == found.path for path in gone)
+    return found.missing and any(path[: len(found.path)] == found.path for path in gone)
 
 
 def _without(

@@ -8,7 +8,7 @@ from typing import cast
 from forge.durations import seconds
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
-from forge.plan.reports.run import SKIPPED
+from forge.plan.reports.run import Idle
 from forge.plan.resources import Driver, StepResource
 from forge.retry import Deadline, retry
 from forge.spec import steps
@@ -43,7 +43,7 @@ def run(
         context.cancel, _timeout_s(resource.step) if isinstance(resource.step, steps.ForEachStep) else None
     )
     if not should_run(resource.step.when, resource.scope):
-        context.progress(SKIPPED)
+        context.progress(Idle.SKIPPED)
     for rendered in expand_step(resource.step, lambda: _scope(resource, captured)):
         whole = partial(StepTask, rendered, resource, key, context, view, identity, recreate=recreate)
         result = _run_with_retries(rendered, whole, deadline)

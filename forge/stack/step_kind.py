@@ -11,6 +11,7 @@ from typing import Final
 
 from forge.durations import seconds
 from forge.errors import ForgeError, OperationFailed, ToolMissing, UsageError
+from forge.plan.causes import Reason
 from forge.plan.interfaces.resource_kind import (
     ApplyContext,
     ApplyIntent,
@@ -216,7 +217,7 @@ def _untouched_check(
     changed_stacks: set[str] = context.cache.setdefault(_CHANGED_STACKS, set())
     is_same = observed is not None and observed.fingerprint == desired.fingerprint
     is_finished = observed is not None and (observed.phase is Phase.PRESENT or observed.mark is Mark.PENDING)
-    if change.verb is not Verb.UPDATE or change.reruns_hook or not (is_same and is_finished):
+    if change.verb is not Verb.UPDATE or change.has(Reason.RERUNS_HOOK) or not (is_same and is_finished):
         changed_stacks.add(stack)
 
     def is_untouched() -> bool:

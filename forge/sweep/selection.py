@@ -46,6 +46,7 @@ class Experiment(Frozen):
         program: A text that identifies what the target runs. It is equal for workloads with the same images
             and commands, and for all clusters.
         opt_in: Set if the experiment runs only when an argument names its fault, as `kill:*` does.
+        is_unrequested: True if the experiment is skipped only because no argument asks for it.
         peer: The other side of a network fault between pods.
         probe_hold: The hold that the readiness probe of the target's pods needs.
         kind_to_name: Set for a type of target that a sweep leaves out unless an argument names the type, as
@@ -63,6 +64,7 @@ class Experiment(Frozen):
     has_twin: bool = False
     program: str = field(default="", repr=False)
     opt_in: OptIn | None = None
+    is_unrequested: bool = False
     peer: str = ""
     probe_hold: ProbeHold = field(default_factory=ProbeHold)
     kind_to_name: str = ""
@@ -74,11 +76,6 @@ class Experiment(Frozen):
     def names(self) -> set[str]:
         """The names by which a command-line argument can refer to the target."""
         return patterns.names_of(self.target, self.label)
-
-    @property
-    def is_unrequested(self) -> bool:
-        """Whether the experiment is skipped only because no argument asks for it."""
-        return self.opt_in is not None and self.skip_reason == self.opt_in.reason
 
     @property
     def ends_processes(self) -> bool:
@@ -171,7 +168,8 @@ def select(
         if opt_in is not None and not opt_in.has_row:
             continue
         reason = experiment.skip_reason
-        if any(map(experiment.matches, skipped)):
+        is_skipped = any(map(experiment.matches, skipped))
+        if is_skipped:
             reason = "--skip names it"
         elif opt_in is not None:
             reason = opt_in.reason
@@ -180,7 +178,12 @@ def select(
         elif reason:
             reason += f"; to run it anyway, pass {experiment}"
         is_expected = any(map(experiment.matches, expected))
-        selected.append(replace(experiment, skip_reason=reason, is_outage_expected=is_expected))
+        is_unrequested = opt_in is not None and not is_skipped
+        selected.append(
+            replace(
+                experiment, skip_reason=reason, is_outage_expected=is_expected, is_unrequested=is_unrequested
+            )
+        )
     return selected
 
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 import pytest
 
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
+from forge.plan.causes import Reason, because
 from forge.plan.interfaces.progress import Progress
 from forge.plan.order import order
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
@@ -58,7 +59,7 @@ def run(
     verb: Verb = Verb.CREATE,
 ) -> RunOutcome:
     wanted = {d.key: d for d in desired}
-    steps = order([Change(verb, key, "not found") for key in wanted], wanted)
+    steps = order([Change(verb, key, because(Reason.NOT_FOUND)) for key in wanted], wanted)
     return apply(steps, wanted, recording.work, parallel=parallel, cancel=cancel or threading.Event())
 
 
@@ -161,8 +162,8 @@ def test_removal_continues_after_a_failure() -> None:
     recording = Recording()
     recording.on_act[svc("a")] = _raise(OperationFailed("FG0302", "a is stuck"))
     steps = (
-        Action(Change(Verb.REMOVE, svc("a"), "down")),
-        Action(Change(Verb.REMOVE, svc("b"), "down"), (need("a"),)),
+        Action(Change(Verb.REMOVE, svc("a"), because(Reason.DOWN))),
+        Action(Change(Verb.REMOVE, svc("b"), because(Reason.DOWN)), (need("a"),)),
     )
     outcome = apply(steps, {}, recording.work, parallel=4, cancel=threading.Event())
     assert set(outcome.failed) == {svc("a")}

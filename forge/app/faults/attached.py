@@ -115,7 +115,7 @@ class ContainerRestore:
         for fault in self._journal.state.faults:
             if fault.traffic and target_key(fault) == key:
                 self._journal.replace_fault(with_container(fault, self._host.containers()))
-        self._links.after(Change(Verb.START, key, ""))
+        self._links.after(Change(Verb.START, key))
 
     def _restart_sidecars(self, restored: Key) -> None:
         """Restart the sidecars that share the network namespace of a container which has started again.

@@ -145,7 +145,7 @@ def restore(fault: Fault, context: RestoreContext) -> None:
         _forget(fault, control, context)
         return
     if container.run != fault.container:  # a node that starts has lost the rules of the lab's links
-        context.links.after(Change(Verb.START, Key("cluster", target.cluster), ""))
+        context.links.after(Change(Verb.START, Key("cluster", target.cluster)))
     kube = applying.kube(target.cluster)
     try:
         node_waits.await_node(kube, fault, container.run, applying.progress, applying.cancel)

@@ -346,7 +346,7 @@ def _plan(state: State, keys: Collection[Key]) -> Plan:
         cluster = Key("cluster", fault.target.cluster or fault.target.name)
         after: tuple[Need, ...] = ()
         if key.kind == FAULT and fault.traffic is None and cluster in active:
-            actions[cluster] = Action(Change(Verb.START, cluster, active[cluster].cause))
+            actions[cluster] = Action(Change(Verb.START, cluster, active[cluster].ending))
             after = (Need(cluster),)
-        actions[key] = Action(Change(Verb.START, key, fault.cause), after + needed_nodes(fault, ending))
+        actions[key] = Action(Change(Verb.START, key, fault.ending), after + needed_nodes(fault, ending))
     return Plan(state.owner.environment, state.runtime, tuple(actions.values()))

@@ -297,5 +297,7 @@ def _service(found: LabObservations, key: Key) -> Verdict:
             service.remark,
         )
     summaries = {Phase.STARTING: "restarting", Phase.FAILED: f"exited with {live.exit_code}"}
+    # For a plain failure, the summary already has the exit code, and the engine's own words may add more.
+    is_plain_failure = live.phase is Phase.FAILED and live.mark is Mark.NONE and bool(live.exit_code)
     summary = summaries.get(live.phase, live.phase.value)
-    return ItemHealth.FAILING, summary, live.detail if service.why_down == summary else service.why_down
+    return ItemHealth.FAILING, summary, live.detail if is_plain_failure else service.why_down

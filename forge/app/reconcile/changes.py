@@ -10,18 +10,16 @@ from forge.app.observed import ObservedState
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.restart_steps import restart_steps
 from forge.errors import UsageError
+from forge.plan.causes import Reason, because
 from forge.plan.diff import diff
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.restarts.planning import RestartTrigger
 from forge.plan.step_traits import runs_a_command
-from forge.plan.values import Change, Desired, Key, Observed, Phase, Reason, Verb
+from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
 from forge.stack.changes.losses import declared_outputs
 from forge.stack.changes.overlaps import StepOverlaps
 from forge.stack.changes.step_drift import steps_of
 from forge.stack.objects.cluster_view import ClusterView
-
-_REQUESTED = "requested with --replace"
-_MOVED = "has moved to another position"
 
 
 def plan_changes(
@@ -42,7 +40,7 @@ def plan_changes(
             replace.
     """
     replaced = _requested_replacements(replacements, desired, observed)
-    causes = dict.fromkeys(replaced, _REQUESTED)
+    causes = dict.fromkeys(replaced, "")
     clusters = _Clusters(live, desired, observed)
     examined: set[Key] = set()
     forced: set[Key] = set()
@@ -69,14 +67,11 @@ def plan_changes(
     final = []
     for change in changes:
         if change.key in replaced:
-            final.append(Change(Verb.REPLACE, change.key, _REQUESTED))
-        elif change.reason is Reason.REMOVED_WITH_UNDO and _keeps_its_undo(
-            change.key, changes, desired, live
-        ):
-            final.append(replace(change, cause=_MOVED, reason=Reason.OTHER))
+            final.append(Change(Verb.REPLACE, change.key, because(Reason.REPLACE_REQUESTED)))
+        elif change.has(Reason.RUNS_UNDO) and _keeps_its_undo(change.key, changes, desired, live):
+            final.append(replace(change, causes=because(Reason.MOVED)))
         elif change.key in hooked:
-            cause = f"{change.cause}; upgrades, because a hook runs the image"
-            final.append(replace(change, cause=cause, reruns_hook=True))
+            final.append(change.also(because(Reason.RERUNS_HOOK)))
         else:
             final.append(replace(change, only_restarts=change.key in restarting))
     with_losses = LossFinder(live, desired, observed, clusters.view_of, replaced).mark(final, forced)

@@ -17,7 +17,7 @@ from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters, SequenceKind
-from forge.plan.reports.run import UNCHANGED
+from forge.plan.reports.run import Idle
 from forge.plan.restarts.live_update import STOP_GRACE_S
 from forge.plan.shutdown import Dependencies, report_forced_end
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Verb
@@ -205,7 +205,7 @@ class Executor:
         if desired.resource is None or action.change.verb is Verb.UPDATE or desired.follows:
             desired = self.desired[action.change.key] = self._tools.resolve(desired)
         if action.change.verb is Verb.UPDATE and self._is_up_to_date(desired):
-            progress(UNCHANGED)
+            progress(Idle.UNCHANGED)
             return
         apply_context = self._with_record(desired.key, self._apply_context(progress, cancel))
         apply_context = replace(apply_context, is_live_update=self._tools.is_live_update(desired))

@@ -5,11 +5,22 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
-from forge.plan.applied_fields import edits, hidden
-from forge.plan.fingerprint import has_other_key
+from pydantic.alias_generators import to_camel
+
+from forge.plan.applied_fields import Fields, edits, hidden
+from forge.plan.causes import Reason
+from forge.plan.fingerprint import has_other_key, hashed_settings
 from forge.plan.reports.object_diff import contains_secret
-from forge.plan.resources import BalancerResource, ClusterResource, Driver, NetworkResource, ServiceResource
-from forge.plan.values import Change, Desired, Key, Reason, Recorded, Verb
+from forge.plan.resources import (
+    BalancerResource,
+    ClusterResource,
+    Driver,
+    ImageResource,
+    NetworkResource,
+    ServiceResource,
+)
+from forge.plan.values import Change, Desired, Key, Recorded, Verb
+from forge.spec.container_settings import ContainerSettings
 from forge.spec.fields import SpecModel
 from forge.spec.load import Loaded
 from forge.spec.model import Environment
@@ -18,13 +29,6 @@ from forge.spec.redaction.names import may_name_secret
 from forge.spec.redaction.plain import is_plain_command, is_plain_setting
 from forge.spec.redaction.values import without_secrets
 
-_NOT_IN_FINGERPRINT = {
-    "cluster": {"stacks", "properties", "pool", "allow_unchecked_rules"},
-    "service": {"auto_start", "depends_on", "after", "health_check", "health_gate", "job", "from_cluster"}
-    | {"restart_on_change", "env_file", "unset_env"},
-    "image": {"load", "push", "process"},
-}
-"""The fields of forge.yaml whose edit does not change the resource itself."""
 _KIND_ONLY = {"nodes", "node_image", "kind_config", "ports", "flat_network"}
 _COMMANDS = ("args", "command", "entrypoint")
 _FREE_TEXT = re.compile(r"env|args|labels|options|content|value|.*Patches.*|.*ExtraArgs")
@@ -83,10 +87,8 @@ class FieldRecorder:
             return {"subnet": resource.subnet}
         if desired.key not in self._entries:
             return None
-        left_out = {"name", *_NOT_IN_FINGERPRINT.get(desired.key.kind, ())}
-        if isinstance(resource, ClusterResource) and resource.driver is not Driver.KIND:
-            left_out |= _KIND_ONLY
-        settings = self._entries[desired.key].model_dump(mode="json", by_alias=True, exclude=left_out)
+        entry = self._entries[desired.key]
+        settings = entry.model_dump(mode="json", by_alias=True, include=_compared(desired), exclude={"name"})
         if isinstance(resource, ServiceResource):  # templates are rendered, and env files read
             settings["env"] = {name: value.reveal() for name, value in resource.env.items()}
             settings["command" if settings.get("command") else "args"] = list(resource.args)
@@ -124,10 +126,34 @@ def with_edits(
         if after is None or change.verb not in (Verb.UPDATE, Verb.REPLACE):
             explained.append(change)
         elif record is None or record.fields is None or has_other_key(record, key):
-            explained.append(replace(change, are_edits_unknown=change.reason is Reason.EDITED))
+            explained.append(replace(change, are_edits_unknown=change.has(Reason.EDITED)))
         else:
-            explained.append(replace(change, edits=edits(record.fields, after, key)))
+            explained.append(
+                replace(change, edits=edits(_still_compared(record.fields, desired[change.key]), after, key))
+            )
     return tuple(explained)
+
+
+def _compared(desired: Desired) -> set[str] | None:
+    """Return the names of the settings whose edit changes a resource, or None if all of them do."""
+    resource = desired.resource
+    if isinstance(resource, ServiceResource):  # its container settings become the hashed `flags`
+        return hashed_settings(resource) | ContainerSettings.model_fields.keys()
+    if isinstance(resource, ClusterResource) and resource.driver is not Driver.KIND:
+        return hashed_settings(resource) - _KIND_ONLY
+    if isinstance(resource, ClusterResource | ImageResource):
+        return hashed_settings(resource)
+    return None
+
+
+def _still_compared(recorded: Fields, desired: Desired) -> Fields:
+    """Drop the recorded settings that cannot change the resource. They would look like removed ones."""
+    compared = _compared(desired)
+    # A cluster's driver decides which settings count, and a change of the driver does remove the others.
+    if compared is None or isinstance(desired.resource, ClusterResource):
+        return recorded
+    keys = set(map(to_camel, compared))
+    return {path: value for path, value in recorded.items() if re.split(r"[.\[]", path)[0] in keys}
 
 
 def _leaves(value: object, path: Path) -> Iterator[tuple[Path, object]]:

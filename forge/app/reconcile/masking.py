@@ -15,7 +15,7 @@ from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.host.files import LabFiles
 from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Progress
-from forge.plan.reports.run import IDLE
+from forge.plan.reports.run import Idle
 from forge.plan.values import Action, Condition, Key
 from forge.scheduler import SchedulerCallbacks
 from forge.spec.redaction.origins import KnownValues
@@ -57,7 +57,7 @@ class RunMasking:
         if isinstance(text, WarningNote):
             return WarningNote(self.text(text.message))
         self.secrets()
-        return text if text in IDLE else self._redactor.text(text)[:_MAX_PROGRESS]
+        return text if isinstance(text, Idle) else self._redactor.text(text)[:_MAX_PROGRESS]
 
     def around(self, work: SchedulerCallbacks) -> SchedulerCallbacks:
         def act(action: Action, progress: Progress) -> None:

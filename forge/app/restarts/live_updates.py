@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from forge.plan.build_context.context_copies import later_runs
+from forge.plan.causes import Reason, because
 from forge.plan.diff import change_of
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.resources import ImageResource, LiveRule, LiveSources
@@ -129,9 +130,11 @@ class LiveUpdates:
             if change.key.kind != "image" or change.verb is not Verb.UPDATE:
                 yield change
             elif name in self._pending:
-                yield replace(change, cause=self._pending[name].cause)
+                yield replace(change, causes=because(Reason.INPUTS_CHANGED, self._pending[name].cause))
+            elif why := self._full_builds.get(name):
+                yield replace(change, causes=because(Reason.INPUTS_CHANGED, why))
             else:
-                yield replace(change, cause=self._full_builds.get(name) or change.cause)
+                yield change
 
     def skipped_runs(self) -> Iterator[str]:
         """Yield a warning for each image whose pending live update skips RUN instructions of its Dockerfile.

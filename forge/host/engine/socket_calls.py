@@ -29,6 +29,8 @@ class SocketCalls:
 
     def __init__(self, path: str) -> None:
         self._path = path
+        self._prefix: str | None = None
+        """The API version of Docker's last response, as in `/v1.51`. Paths without one are deprecated."""
 
     def names(self, kind: ObjectKind, filters: Filters, timeout_s: float) -> list[str]:
         by_key: dict[str, list[str]] = {}
@@ -106,6 +108,16 @@ class SocketCalls:
         self, method: str, path: str, timeout_s: float, body: Mapping[str, Any] | None
     ) -> Iterator[tuple[HTTPResponse, socket.socket]]:
         """Send a request, and yield its successful response with the socket from which that is read."""
+        if self._prefix is None:
+            with self._send("GET", "/_ping", timeout_s, None):
+                pass
+        with self._send(method, f"{self._prefix}{path}", timeout_s, body) as sent:
+            yield sent
+
+    @contextmanager
+    def _send(
+        self, method: str, path: str, timeout_s: float, body: Mapping[str, Any] | None
+    ) -> Iterator[tuple[HTTPResponse, socket.socket]]:
         is_interrupted = False
 
         def interrupt() -> None:
@@ -124,6 +136,8 @@ class SocketCalls:
                     client.request(method, path, payload, {"Content-Type": "application/json"})
                     reading = client.sock
                     with client.getresponse() as response:
+                        version = response.getheader("Api-Version")
+                        self._prefix = f"/v{version}" if version else ""
                         _require_success(response)
                         yield response, reading
             except TimeoutError:

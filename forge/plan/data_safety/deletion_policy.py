@@ -37,6 +37,7 @@ class Deletion(Frozen):
         holds_data: True if it contains data that the next `up` cannot create again.
         cluster: For a step or a Kubernetes object, the name of its cluster.
         is_requested: True if a `delete` step asks for the deletion. The lab then need not own the target.
+        is_routine: True if a plain `up` accepts the loss, as that of a container's writable layer.
     """
 
     name: str
@@ -44,6 +45,7 @@ class Deletion(Frozen):
     holds_data: bool
     cluster: str | None = None
     is_requested: bool = False
+    is_routine: bool = False
 
 
 class DeletionRefused(UsageError):
@@ -150,7 +152,7 @@ class DeletionPolicy(Frozen):
             return
         what = "`up` has found more data than its plan listed" if self.deletes_data else self._what
         why = f"{deletion.name} would be deleted or replaced"
-        raise DeletionRefused([deletion.name], what, why, self._hint(needs_flag=True))
+        raise DeletionRefused([deletion.name], what, why, self._hint(needs_flag=not deletion.is_routine))
 
     @property
     def _what(self) -> str:

@@ -6,11 +6,12 @@ from forge.yaml, so a fault never applies an edit that `up` has not applied.
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import astuple, dataclass, field, replace
+from dataclasses import astuple, dataclass, field
 from typing import Final
 
 from forge.errors import ToolMissing
 from forge.frozen import Frozen
+from forge.plan.causes import Reason, because
 from forge.plan.faults.records import HOST, Direction, Fault, FaultMode
 from forge.plan.impairment import CLEAR, Impairment, LinkResource
 from forge.plan.values import Change, Desired, Key, Recorded, RecordPhase
@@ -173,7 +174,7 @@ def lacks_modules(what: str, missing: Iterable[str]) -> ToolMissing:
 def with_link_causes(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[Change, ...]:
     """Add each link's settings to its line of the plan."""
     return tuple(
-        replace(change, cause=f"{change.cause}; {desired[change.key].name}")
+        change.also(because(Reason.LINK_SETTINGS, desired[change.key].name))
         if change.key.kind == KIND and change.key in desired
         else change
         for change in changes

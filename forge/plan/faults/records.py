@@ -24,6 +24,7 @@ from enum import StrEnum
 from typing import Final
 
 from forge.frozen import Frozen
+from forge.plan.causes import Causes, Reason, because
 from forge.plan.faults.pod_traffic import PodTraffic
 from forge.plan.impairment import CLEAR, Impairment
 from forge.plan.values import Change, Desired, Key, Need, Verb
@@ -288,9 +289,9 @@ class Fault(Frozen):
         return Key.of(str(target.type), target.name)
 
     @property
-    def cause(self) -> str:
-        """The reason that a plan shows for ending this fault, such as "undoes fault delay:east"."""
-        return f"undoes {self}"
+    def ending(self) -> Causes:
+        """The cause of the planned change that ends this fault."""
+        return because(Reason.ENDS_FAULT, self)
 
 
 def with_fault(faults: Iterable[Fault], new: Fault) -> tuple[Fault, ...]:
@@ -418,7 +419,7 @@ def with_fault_causes(faults: Iterable[Fault], changes: Iterable[Change]) -> tup
     """
     ended = {fault.key: fault for fault in faults}
     return tuple(
-        Change(Verb.START, change.key, ended[change.key].cause)
+        Change(Verb.START, change.key, ended[change.key].ending)
         if change.key in ended and (change.verb is Verb.START or change.key.kind == KIND)
         else change
         for change in changes

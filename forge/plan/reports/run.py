@@ -9,13 +9,15 @@ from forge.frozen import Frozen
 from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Verb
 
-SKIPPED = "skipped"
-"""The progress text of a step whose `when` is false. It replaces the verb in the step's last line."""
-UNCHANGED = "unchanged"
-"""The progress text of an update that found nothing to do. It also becomes the text of its DONE event."""
-IDLE = (SKIPPED, UNCHANGED)
 VERBOSE_ONLY = "| "
 """The prefix of a progress line that is shown only with --verbose, such as a chart's NOTES."""
+
+
+class Idle(StrEnum):
+    """A progress report that an action had nothing to do. It replaces the verb in the action's last line."""
+
+    SKIPPED = "skipped"  # the step's `when` is false
+    UNCHANGED = "unchanged"
 
 
 class ActionEventType(StrEnum):

@@ -12,7 +12,7 @@ from forge.plan.resources.credentials import (
     LeafSecretResource,
     SecretResource,
 )
-from forge.plan.resources.fields import HASHED_IF_SET, NOT_HASHED, Secret
+from forge.plan.resources.fields import HASHED_AS_EMPTY, HASHED_IF_SET, NOT_HASHED, Secret
 from forge.plan.resources.images import (
     BuildCredential,
     BuildRecipe,
@@ -44,6 +44,7 @@ from forge.plan.resources.services import (
 )
 
 __all__ = [
+    "HASHED_AS_EMPTY",
     "HASHED_IF_SET",
     "NOT_HASHED",
     "AuthorityResource",

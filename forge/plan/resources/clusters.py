@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
 from forge.frozen import Frozen
-from forge.plan.resources.fields import HASHED_IF_SET
+from forge.plan.resources.fields import HASHED_AS_EMPTY, HASHED_IF_SET, NOT_HASHED, made_from
 
 if TYPE_CHECKING:
     from forge.spec.stacks import Step
@@ -43,17 +43,19 @@ class ClusterResource(Frozen):
     full_name: str
     driver: Driver
     context: str | None = None
-    control_planes: int = 1
-    workers: int = 0
+    control_planes: int = field(default=1, metadata=made_from("nodes"))
+    workers: int = field(default=0, metadata=made_from("nodes"))
     node_image: str | None = None
-    kind_config: Mapping[str, Any] = field(default_factory=dict)
+    kind_config: Mapping[str, Any] = field(
+        default_factory=dict, metadata=made_from("kind_config", "ports", "flat_network")
+    )
     network: str | None = None
     block: str | None = None
-    pool: str | None = None
-    images: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    pool: str | None = field(default=None, metadata=HASHED_AS_EMPTY)
+    images: Mapping[str, tuple[str, ...]] = field(default_factory=dict, metadata=HASHED_AS_EMPTY)
     kubeconfig: str | None = field(default=None, metadata=HASHED_IF_SET)
     is_late: bool = field(default=False, metadata=HASHED_IF_SET)
-    loads: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
+    loads: tuple[str, ...] = field(default=(), metadata=NOT_HASHED)
 
 
 class PinnedFile(Frozen):

@@ -10,6 +10,17 @@ NOT_HASHED = {"hashed": False}
 
 A change of that field therefore does not make `up` replace the resource.
 """
+HASHED_AS_EMPTY = {"hashed_as_empty": True}
+"""Like NOT_HASHED, for a field that stored hashes include by its name, with an empty value."""
+
+
+def made_from(*settings: str) -> dict[str, tuple[str, ...]]:
+    """Return dataclass field metadata that names the settings of forge.yaml from which a field is made.
+
+    A plan lists the edits of those settings if the field is hashed. Without this metadata, it looks for a
+    setting with the field's own name.
+    """
+    return {"settings": settings}
 
 
 class Secret:

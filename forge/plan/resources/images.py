@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from forge.frozen import Frozen
-from forge.plan.resources.fields import HASHED_IF_SET, NOT_HASHED, Secret
+from forge.plan.resources.fields import HASHED_AS_EMPTY, HASHED_IF_SET, NOT_HASHED, Secret
 
 if TYPE_CHECKING:
     from forge.plan.build_context.context_copies import ContextCopy
@@ -113,8 +113,8 @@ class ImageResource(Frozen):
     """
 
     reference: str
-    pull: PullPolicy = PullPolicy.MISSING
-    process: tuple[str, ...] | None = None
+    pull: PullPolicy = field(default=PullPolicy.MISSING, metadata=HASHED_AS_EMPTY)
+    process: tuple[str, ...] | None = field(default=None, metadata=HASHED_AS_EMPTY)
     build: BuildRecipe | None = None
     platform: str | None = field(default=None, metadata=HASHED_IF_SET)
 

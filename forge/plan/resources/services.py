@@ -5,7 +5,7 @@ from dataclasses import field
 from enum import StrEnum
 
 from forge.frozen import Frozen
-from forge.plan.resources.fields import HASHED_IF_SET, NOT_HASHED, Secret
+from forge.plan.resources.fields import HASHED_AS_EMPTY, HASHED_IF_SET, NOT_HASHED, Secret, made_from
 from forge.plan.resources.images import (
     PullPolicy,
 )
@@ -132,21 +132,21 @@ class ServiceResource(Frozen):
     container: str
     image: str
     process: tuple[str, ...] | None = None
-    pull: PullPolicy = PullPolicy.MISSING
-    args: tuple[str, ...] = ()
-    env: Mapping[str, Secret] = field(default_factory=dict)
-    mounts: tuple[Mount, ...] = ()
+    pull: PullPolicy = field(default=PullPolicy.MISSING, metadata=HASHED_AS_EMPTY)
+    args: tuple[str, ...] = field(default=(), metadata=made_from("command", "args"))
+    env: Mapping[str, Secret] = field(default_factory=dict, metadata=made_from("env", "secrets"))
+    mounts: tuple[Mount, ...] = field(default=(), metadata=made_from("volumes"))
     ports: tuple[PortBinding, ...] = ()
     network: NetworkMode = NetworkMode.NONE
     network_name: str | None = None
     address: str | None = None
     restart: RestartPolicy = RestartPolicy.NO
-    health: HealthCheck | None = None
+    health: HealthCheck | None = field(default=None, metadata=HASHED_AS_EMPTY)
     inherit_host_group: bool = False
     entrypoint: tuple[str, ...] | None = field(default=None, metadata=HASHED_IF_SET)
     user: str | None = field(default=None, metadata=HASHED_IF_SET)
     working_dir: str | None = field(default=None, metadata=HASHED_IF_SET)
-    shm_bytes: int | None = field(default=None, metadata=HASHED_IF_SET)
+    shm_bytes: int | None = field(default=None, metadata=HASHED_IF_SET | made_from("shm_size"))
     hostname: str | None = field(default=None, metadata=HASHED_IF_SET)
     aliases: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
     max_restarts: int | None = field(default=None, metadata=HASHED_IF_SET)

@@ -5,10 +5,10 @@ hash.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
 from enum import Enum, auto
 
 from forge.frozen import Frozen
+from forge.plan.causes import Causes, Reason, because
 from forge.plan.values import Change, Key, Verb
 
 _WRITES = (Verb.CREATE, Verb.UPDATE, Verb.REPLACE)
@@ -86,9 +86,11 @@ def with_restarts(changes: Mapping[Key, Change], triggers: Iterable[RestartTrigg
         if change is None or change.verb not in (Verb.KEEP, Verb.WAIT, Verb.START):
             continue
         if _is_rewritten(trigger, changes) or (trigger.changed and trigger.workload):
-            result[trigger.key] = Change(Verb.UPDATE, trigger.key, "")
+            result[trigger.key] = Change(Verb.UPDATE, trigger.key)
         elif trigger.changed:
-            result[trigger.key] = Change(Verb.REPLACE, trigger.key, trigger.drift)
+            result[trigger.key] = Change(
+                Verb.REPLACE, trigger.key, because(Reason.STARTED_BEFORE_CHANGE, trigger.source)
+            )
     return result
 
 
@@ -98,20 +100,23 @@ def with_causes(changes: Mapping[Key, Change], triggers: Sequence[RestartTrigger
     An example is "restarts Deployment shop/web because image app:1 changed".
     """
     result = dict(changes)
-    for key, change in changes.items():
-        if change.verb is Verb.UPDATE:
-            causes = [change.cause, *(_cause(t, changes) for t in triggers if t.key == key)]
-            result[key] = replace(change, cause="; ".join(dict.fromkeys(filter(None, causes))))
+    for trigger in triggers:
+        change = result.get(trigger.key)
+        if change is not None and change.verb is Verb.UPDATE:
+            result[trigger.key] = change.also(_causes(trigger, changes))
     return result
 
 
-def _cause(trigger: RestartTrigger, changes: Mapping[Key, Change]) -> str:
+def _causes(trigger: RestartTrigger, changes: Mapping[Key, Change]) -> Causes:
     if trigger.unready:
-        return trigger.drift
-    action = f"restarts {trigger.workload}" if trigger.workload else "replaced"
+        return because(Reason.WORKLOAD_UNREADY, trigger.workload, trigger.unready)
     if _is_rewritten(trigger, changes):
-        return f"{action} if {trigger.source} changes"
-    return f"{action} because {trigger.source} changed" if trigger.changed else ""
+        reason = Reason.RESTARTS_IF_CHANGED if trigger.workload else Reason.REPLACED_IF_CHANGED
+    elif trigger.changed:
+        reason = Reason.RESTARTS_FOR_CHANGE if trigger.workload else Reason.REPLACED_FOR_CHANGE
+    else:
+        return ()
+    return because(reason, trigger.source, trigger.workload)
 
 
 def _is_rewritten(trigger: RestartTrigger, changes: Mapping[Key, Change]) -> bool:

@@ -11,6 +11,7 @@ means that waiting cannot help, as with an image pull error, a missing Secret, a
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
@@ -44,11 +45,20 @@ class WaitState(StrEnum):
 
 
 class WaitResult(Frozen):
-    """The state of a wait, a one-line reason, and the name of the failing pod, if any."""
+    """The state of a wait, a one-line reason, and the name of the failing pod, if any.
+
+    `unnamed` is the reason without the object's name, if the reason has that name.
+    """
 
     state: WaitState
     reason: str = ""
     pod: str = ""
+    unnamed: str = field(default="", compare=False)
+
+    @property
+    def short_reason(self) -> str:
+        """The reason for a line that already names the object."""
+        return self.unnamed or self.reason
 
 
 class WaitCondition(Frozen):
@@ -168,72 +178,70 @@ def _with_pod_status(verdict: WaitResult, condition: WaitCondition, pods: Iterab
 def _check_object(condition: WaitCondition, obj: Object) -> WaitResult:
     verdict = _check_status(condition, obj)
     if verdict.state is WaitState.MET and condition.is_workload and (reason := rollout.pending(obj)):
-        verdict = WaitResult(WaitState.WAITING, f"{_title(obj)}: {reason}")
+        verdict = _about(obj, WaitState.WAITING, reason)
     # If a quota or an admission rule refuses the workload's pods, there is no pod to explain the wait. The
     # cause is only in the workload's ReplicaFailure condition.
     rejection = find_condition(obj, "replicafailure")
     if verdict.state is not WaitState.MET and rejection is not None and rejection.status == "True":
-        return WaitResult(verdict.state, f"{_title(obj)}: {rejection.reason}: {rejection.message}")
+        return _about(obj, verdict.state, f"{rejection.reason}: {rejection.message}")
     return verdict
 
 
 def _check_status(condition: WaitCondition, obj: Object) -> WaitResult:
     if condition.path is not None:
         return _check_value(condition.path, condition.value, obj)
-    lost = _failure_reason(condition, obj)
-    if lost:
-        return WaitResult(WaitState.FAILED, lost)
-    name = _title(obj)
+    if failure := _failure(condition, obj):
+        return failure
     if is_status_stale(obj):
-        return WaitResult(WaitState.WAITING, f"{name}: {NOT_OBSERVED}")
+        return _about(obj, WaitState.WAITING, NOT_OBSERVED)
     found = find_condition(obj, condition.type)
     if found is None:
         return _check_replicas(condition, obj, status_of(obj))
     if found.says(str(condition.value)):
         return WaitResult(WaitState.MET)
-    return WaitResult(WaitState.WAITING, f"{name}: {found}")
+    return _about(obj, WaitState.WAITING, str(found))
 
 
 def _check_value(path: JsonPath, value: str | None, obj: Object) -> WaitResult:
     text = path.text(obj)
     if (text.strip() != "") if value is None else text == value:
         if path.text(without_stale_status(obj)) != text:
-            return WaitResult(WaitState.WAITING, f"{_title(obj)}: {NOT_OBSERVED}")
+            return _about(obj, WaitState.WAITING, NOT_OBSERVED)
         return WaitResult(WaitState.MET)
     shown = f"it is {text[:80]!r}" if text else "it has no such value yet"
-    return WaitResult(
-        WaitState.WAITING, f"{_title(obj)}: {shown}" + (f", not {value!r}" if value is not None else "")
-    )
+    return _about(obj, WaitState.WAITING, shown if value is None else f"{shown}, not {value!r}")
 
 
 def _check_replicas(condition: WaitCondition, obj: Object, status: Mapping[str, Any]) -> WaitResult:
     """Evaluate workloads that report replica counts but no status condition."""
-    name = _title(obj)
     if condition.is_workload and obj.get("kind") in ("StatefulSet", "DaemonSet", "ReplicaSet"):
         wanted = status.get("desiredNumberScheduled", _mapping(obj.get("spec")).get("replicas", 1))
         ready = status.get("numberAvailable", status.get("readyReplicas", 0))
         if isinstance(wanted, int) and isinstance(ready, int) and "observedGeneration" in status:
-            done = ready >= wanted
-            return WaitResult(
-                WaitState.MET if done else WaitState.WAITING, f"{name}: {ready} of {wanted} are ready"
-            )
-    return WaitResult(WaitState.WAITING, f"{name}: it has no condition {condition.type} yet")
+            state = WaitState.MET if ready >= wanted else WaitState.WAITING
+            return _about(obj, state, f"{ready} of {wanted} are ready")
+    return _about(obj, WaitState.WAITING, f"it has no condition {condition.type} yet")
 
 
-def _failure_reason(condition: WaitCondition, obj: Object) -> str:
-    """Return why the object can never meet the condition, or an empty string."""
+def _failure(condition: WaitCondition, obj: Object) -> WaitResult | None:
+    """Return why the object can never meet the condition, or None if it still may."""
     if not condition.is_workload:
-        return ""
+        return None
     kind = obj.get("kind")
     if kind == "Deployment" and not is_status_stale(obj):
         found = find_condition(obj, "progressing")
         if found is not None and found.reason == "ProgressDeadlineExceeded":
-            return f"{_title(obj)}: ProgressDeadlineExceeded: {found.message}".rstrip(": ")
+            return _about(obj, WaitState.FAILED, f"{found.reason}: {found.message}".rstrip(": "))
     if kind == "Job" and (found := find_condition(obj, "failed")) and found.says("true"):
-        return f"{_title(obj)} has failed: {found.reason} {found.message}".rstrip(": ")
-    if kind == "Pod":
-        return _check_pod(obj).reason if _check_pod(obj).state is WaitState.FAILED else ""
-    return ""
+        how = f"has failed: {found.reason} {found.message}".rstrip(": ")
+        return WaitResult(WaitState.FAILED, f"{_title(obj)} {how}", unnamed=f"it {how}")
+    if kind == "Pod" and (result := _check_pod(obj)).state is WaitState.FAILED:
+        return WaitResult(WaitState.FAILED, result.reason)
+    return None
+
+
+def _about(obj: Object, state: WaitState, problem: str) -> WaitResult:
+    return WaitResult(state, f"{_title(obj)}: {problem}", unnamed=problem)
 
 
 def _check_pod(pod: Object) -> WaitResult:

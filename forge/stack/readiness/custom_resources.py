@@ -23,7 +23,7 @@ import re
 from collections.abc import Iterator
 
 from forge.frozen import Frozen
-from forge.plan.objects import Object, ObjectRef
+from forge.plan.objects import Object
 from forge.plan.readiness.states import Cause, Verdict, not_judged
 from forge.stack.readiness.conditions import WaitCondition, WaitState, evaluate_condition
 from forge.stack.readiness.status_conditions import (
@@ -86,8 +86,7 @@ def judge_by_wait(resource: Object, awaited: AwaitedState) -> Verdict:
     result = evaluate_condition(awaited.condition, [resource])
     if result.state is WaitState.MET:
         return Verdict()
-    reason = result.reason.removeprefix(f"{ObjectRef.of(resource)}: ")
-    seen = "; ".join(dict.fromkeys((reason, *_reports(resource))))
+    seen = "; ".join(dict.fromkeys((result.short_reason, *_reports(resource))))
     if awaited.is_lasting:
         if awaited.has_later_steps:
             seen += "; if a later step ends that state, add a `wait` step for the next one"

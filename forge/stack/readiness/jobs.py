@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime
 
-from forge.plan.objects import Object, ObjectRef
+from forge.plan.objects import Object
 from forge.plan.readiness.states import Cause, ContainerState, Program, Verdict
 from forge.plan.values import Phase
 from forge.stack.pods.pod_states import pod_states
@@ -30,8 +30,7 @@ def job_program(job: Object, pods: Iterable[Object]) -> Program:
     if result.state is WaitState.MET:
         return Program()
     if result.state is WaitState.FAILED:
-        reason = result.reason.replace(str(ObjectRef.of(job)), "it", 1)
-        return Program(controller=Verdict(Cause.ENDED, reason))
+        return Program(controller=Verdict(Cause.ENDED, result.short_reason))
 
     failures: list[ContainerState] = []
     active: list[ContainerState] = []

@@ -113,7 +113,7 @@ def program_of(
         if not pod["metadata"].get("deletionTimestamp") and pod.get("status", {}).get("phase") != "Failed":
             containers += pod_states(pod, builds)
     result = evaluate_condition(parse_condition(_READY_CONDITIONS[kind]), [workload])
-    reason = result.reason.removeprefix(f"{ObjectRef.of(workload)}: ")
+    reason = result.short_reason
     if held := why_pods_stay(workload):
         status = workload.get("status") or {}
         updated = status.get("updatedReplicas", status.get("updatedNumberScheduled", 0))

@@ -8,7 +8,7 @@ from pydantic import Field, model_validator
 
 from forge import delete
 from forge.plan.objects import ObjectRef, StepOutput
-from forge.spec.fields import NonBlank, RelativePath, StepLabel, field_error
+from forge.spec.fields import NonBlank, RelativePath, StepLabel, missing_field_error
 from forge.stack.directories import list_manifests
 from forge.stack.inputs import Manifests, StepInput
 from forge.stack.manifests import read
@@ -33,7 +33,7 @@ class DeleteStep(RunnableStep):
     @model_validator(mode="after")
     def _one(self) -> Self:
         if (self.resource is None) == (self.path is None):
-            raise field_error("FG0105", "a delete step needs either resource or path")
+            raise missing_field_error("FG0105", "a delete step needs either resource or path")
         return self
 
     def inputs(self) -> Iterable[StepInput]:

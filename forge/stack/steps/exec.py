@@ -25,6 +25,7 @@ from forge.spec.fields import (
     Text,
     Variable,
     field_error,
+    missing_field_error,
 )
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
@@ -106,7 +107,9 @@ class ExecStep(RunnableStep):
         if self.secret and self.capture is None:
             raise field_error("FG0105", "secret applies to a captured value", "add capture: KEY")
         if self.capture and self.nodes not in (None, "first-control-plane"):
-            raise field_error("FG0104", "capture needs a single node", "set nodes: first-control-plane")
+            raise missing_field_error(
+                "FG0104", "capture needs a single node", "set nodes: first-control-plane"
+            )
         if self.nodes and (self.reads or self.writes):
             message = "reads and writes name files of this machine, which a node does not have"
             raise field_error("FG0104", message, "use stdin and capture")

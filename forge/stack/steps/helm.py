@@ -15,7 +15,7 @@ from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.plan.interfaces.kube import FORBIDDEN, read_namespace
 from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
-from forge.spec.fields import Flag, NonBlank, RelativePath, StepLabel, Text, field_error
+from forge.spec.fields import Flag, NonBlank, RelativePath, StepLabel, Text, missing_field_error
 from forge.spec.typed_values import for_chart
 from forge.stack.directories import list_files
 from forge.stack.embedded_limits import unserved_kinds
@@ -98,7 +98,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
     def _pinned(self) -> Self:
         is_untagged = re.fullmatch(r"oci://[^/]+/[^:@{]+", self.chart)
         if self.version is None and (self.repo or is_untagged):
-            raise field_error("FG0105", "a chart from a repository or registry needs a version")
+            raise missing_field_error("FG0105", "a chart from a repository or registry needs a version")
         return self
 
     def inputs(self) -> Iterable[StepInput]:

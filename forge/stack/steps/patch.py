@@ -11,7 +11,7 @@ from forge.errors import Unhealthy
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
-from forge.spec.fields import Duration, NonBlank, StepLabel, field_error
+from forge.spec.fields import Duration, NonBlank, StepLabel, field_error, missing_field_error
 from forge.spec.typed_values import for_patch
 from forge.stack.inputs import StepInput
 from forge.stack.objects.other_labs import other_lab, taken
@@ -58,7 +58,9 @@ class PatchStep(RunnableStep):
     def _can_be_repeated(self) -> Self:
         if ("/" in self.resource) == bool(self.selector) and "{{" not in self.resource:
             help_ = "for example resource: deployment/web, or resource: nodes with a selector"
-            raise field_error("FG0104", "a patch needs either kind/name, or a kind and a selector", help_)
+            raise missing_field_error(
+                "FG0104", "a patch needs either kind/name, or a kind and a selector", help_
+            )
         if not self.patch or not isinstance(self.patch, (dict, list)):
             help_ = "paste the JSON of `kubectl patch -p` without its outer quotes"
             raise field_error("FG0104", "`patch` must be a mapping or a list, and not empty", help_)

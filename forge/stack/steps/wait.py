@@ -9,7 +9,7 @@ from pydantic import Field, model_validator
 
 from forge.errors import OperationFailed, Unhealthy
 from forge.plan.objects import Object, ObjectRef
-from forge.spec.fields import Duration, NonBlank, StepLabel, field_error
+from forge.spec.fields import Duration, NonBlank, StepLabel, missing_field_error
 from forge.stack.inputs import StepInput
 from forge.stack.objects.drift import is_foreign_ref
 from forge.stack.polling import WaitingStep, poll
@@ -48,7 +48,7 @@ class WaitStep(WaitingStep):
     @model_validator(mode="after")
     def _name_or_selector(self) -> Self:
         if self.selector and "/" in self.resource:
-            raise field_error(
+            raise missing_field_error(
                 "FG0104", "a selector needs a kind without a name", "for example resource: pods"
             )
         return self

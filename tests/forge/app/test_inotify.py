@@ -29,7 +29,7 @@ def test_the_warning_has_the_command(monkeypatch, limit, driver, is_planned, mac
         desired_state=SimpleNamespace(
             spec=spec, clusters={EAST: ClusterResource("east", "lab-east", driver)}
         ),
-        plan=Plan("lab", "docker", (Action(Change(Verb.CREATE, EAST, "")),) * is_planned),
+        plan=Plan("lab", "docker", (Action(Change(Verb.CREATE, EAST)),) * is_planned),
         host=SimpleNamespace(other_machine=lambda: machine),
     )
     assert ("sysctl fs.inotify.max_user_instances=512" in inotify_warning(prepared)) == warns

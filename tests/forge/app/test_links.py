@@ -16,6 +16,7 @@ from forge.app.up import up as run_up
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.faults.records import Direction, FaultMode
 from forge.plan.values import Key
+from forge.render.causes import cause_text
 from forge.render.status import status_lines
 from forge.render.style import Style
 from tests.forge.kit.fake_adapters import FakeClusterLab
@@ -54,7 +55,7 @@ def up(lab, *links, **more):
     plan, outcome = lab.up()
     assert outcome.is_complete
     changes = (action.change for action in plan.actions)
-    return [f"{c.verb} {c.key}: {c.cause}" for c in changes if c.key.kind == "link"]
+    return [f"{c.verb} {c.key}: {cause_text(c)}" for c in changes if c.key.kind == "link"]
 
 
 def paths(lab):

@@ -8,6 +8,7 @@ import pytest
 
 from forge.errors import NotOurs, OperationFailed
 from forge.kinds import certificate_secret
+from forge.plan.causes import Reason, because
 from forge.plan.data_safety.ownership import ENVIRONMENT_ID
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.key_material import KeyMaterial
@@ -59,7 +60,9 @@ class Place:
         )
 
     def apply(self) -> ApplyResult:
-        made = certificate_secret.apply(Change(Verb.CREATE, KEY, "not found"), self.desired, None, self.site)
+        made = certificate_secret.apply(
+            Change(Verb.CREATE, KEY, because(Reason.NOT_FOUND)), self.desired, None, self.site
+        )
         self.previous = made
         return made
 

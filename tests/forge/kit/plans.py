@@ -16,6 +16,7 @@ from forge.plan.values import (
     Recorded,
     RecordPhase,
 )
+from forge.render.causes import cause_text
 
 ME = Owner("lab", "id-1")
 OTHER = Owner("other", "id-2")
@@ -73,5 +74,5 @@ def plan_text(plan: Plan) -> str:
 
 
 def _line(action: Action) -> str:
-    line = f"{action.change.verb} {action.change.key}, {action.change.cause}"
+    line = f"{action.change.verb} {action.change.key}, {cause_text(action.change)}"
     return f"{line} <- {', '.join(need_text(n) for n in action.after)}" if action.after else line

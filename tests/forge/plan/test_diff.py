@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.errors import NotOurs, UsageError
+from forge.plan.causes import Reason, because
 from forge.plan.diff import diff, removal
 from forge.plan.order import order
 from forge.plan.restarts.planning import RestartTrigger
@@ -25,6 +26,7 @@ from forge.plan.values import (
     RecordPhase,
     Verb,
 )
+from forge.render.causes import cause_text
 from tests.forge.kit.plans import ME, NET, OTHER, live, network, plan_text, record, service, svc
 
 WEB = service("web")
@@ -249,7 +251,9 @@ def _plan(desired: list[Desired], observed: list[Observed | None], recorded: lis
 
 
 def test_the_network_key_is_the_one_services_wait_for() -> None:
-    assert Change(Verb.CREATE, NET, "not found").key in {n.key for n in service("x", on_network=True).needs}
+    assert Change(Verb.CREATE, NET, because(Reason.NOT_FOUND)).key in {
+        n.key for n in service("x", on_network=True).needs
+    }
 
 
 @pytest.mark.parametrize(
@@ -264,7 +268,7 @@ def test_a_completed_service_runs_again_only_with_its_lab(resume, detail, verb, 
     job = replace(WEB, needs=())
     found = replace(live(job), phase=Phase.COMPLETED).marked(Mark(detail))
     (change,) = diff(ME, [job], {job.key: found}, {job.key: replace(record(job), resume=resume)})
-    assert (change.verb, change.cause) == (verb, cause)
+    assert (change.verb, cause_text(change)) == (verb, cause)
 
 
 @pytest.mark.parametrize(
@@ -284,7 +288,7 @@ def test_a_plan_says_when_a_service_leaves_its_data_behind(is_removed, volume, n
         WEB.key: replace(live(WEB), volumes={"/data": volume}),
     }
     wanted = [] if is_removed else [replace(WEB, needs=())]
-    (cause,) = [change.cause for change in diff(ME, wanted, observed, {}) if change.key == WEB.key]
+    (cause,) = [cause_text(change) for change in diff(ME, wanted, observed, {}) if change.key == WEB.key]
     assert (note in cause, "/data" in cause) == (True, bool(note))
 
 
@@ -353,4 +357,4 @@ def test_a_plan_says_when_it_adopts_a_volume(setting, cause):
     (change,) = diff(
         ME, [replace(ROWS, in_place=True)], {ROWS.key: replace(live(ROWS), fingerprint=setting)}, {}
     )
-    assert (change.verb, change.cause) == (Verb.UPDATE, cause)
+    assert (change.verb, cause_text(change)) == (Verb.UPDATE, cause)

@@ -4,9 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from forge.plan.causes import Reason, because
 from forge.plan.diff import diff, removal
 from forge.plan.order import order, removal_order
 from forge.plan.values import Change, Desired, Key, Need, Observed, Phase, Plan, Recorded, Verb
+from forge.render.causes import cause_text
 from tests.forge.kit.plans import ME, live, plan_text, record, service
 
 EAST = Key("cluster", "east")
@@ -84,7 +86,7 @@ def test_values_known_only_during_up_plan_an_update() -> None:
 
 def test_nothing_is_pruned_from_a_cluster_being_removed() -> None:
     changes = removal(ME, seen(*ALL))
-    assert changes == (Change(Verb.REMOVE, EAST, "down"),)
+    assert changes == (Change(Verb.REMOVE, EAST, because(Reason.DOWN)),)
 
 
 def test_resources_in_a_remaining_cluster_are_removed_in_reverse_order() -> None:
@@ -117,7 +119,7 @@ def test_a_step_dropped_from_the_config_is_removed() -> None:
 )
 def test_which_steps_down_removes_by_themselves(cluster, has_undo, cause):
     observed = {EAST: replace(live(CLUSTER), **cluster), FIRST: replace(live(STEP), needs_lab=has_undo)}
-    assert {change.key: change.cause for change in removal(ME, observed)}.get(FIRST) == cause
+    assert {change.key: cause_text(change) for change in removal(ME, observed)}.get(FIRST) == cause
 
 
 @pytest.mark.parametrize(("phase", "verb"), [(Phase.RUNNING, Verb.WAIT), (Phase.COMPLETED, Verb.KEEP)])

@@ -4,6 +4,7 @@ import pytest
 
 from forge.plan.diff import diff
 from forge.plan.values import Desired, Key, Need, Phase, Verb
+from forge.render.causes import cause_text
 from tests.forge.kit.plans import ME, live, record, service
 
 CLUSTER = Desired(Key("cluster", "east"), "east", "f", None)
@@ -23,4 +24,4 @@ ALL = (CLUSTER, STEP, EDGE, service("apart", health=True), service("unchecked", 
 def test_which_services_are_checked_again(found, expected):
     observed = {d.key: live(d) for d in ALL} | {found.key: found}
     changes = diff(ME, ALL, observed, {d.key: record(d) for d in ALL})
-    assert [(c.key.name, c.cause) for c in changes if c.verb is Verb.WAIT] == expected
+    assert [(c.key.name, cause_text(c)) for c in changes if c.verb is Verb.WAIT] == expected

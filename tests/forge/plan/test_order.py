@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from forge.plan.causes import Reason, because
 from forge.plan.order import order, removal_order
 from forge.plan.values import Action, Change, Condition, Desired, Need, Plan, Verb
 from tests.forge.kit.plans import NET, need, network, plan_text, service, svc
@@ -21,7 +22,7 @@ def test_dependencies_come_first_with_their_conditions() -> None:
             network(),
         )
     }
-    changes = [Change(Verb.CREATE, key, "not found") for key in desired]
+    changes = [Change(Verb.CREATE, key, because(Reason.NOT_FOUND)) for key in desired]
     assert _text(order(changes, desired)) == (
         "create service/db, not found\n"
         "create network/lab, not found\n"
@@ -32,12 +33,15 @@ def test_dependencies_come_first_with_their_conditions() -> None:
 
 def test_an_unchanged_dependency_is_not_waited_for() -> None:
     desired = {d.key: d for d in (service("web", needs=(need("db"),)), service("db"))}
-    changes = [Change(Verb.CREATE, svc("web"), "not found"), Change(Verb.KEEP, svc("db"), "running")]
+    changes = [
+        Change(Verb.CREATE, svc("web"), because(Reason.NOT_FOUND)),
+        Change(Verb.KEEP, svc("db"), because(Reason.RUNNING)),
+    ]
     assert _text(order(changes, desired)) == "create service/web, not found\n"
 
 
 def test_down_removes_dependents_first() -> None:
-    changes = [Change(Verb.REMOVE, key, "down") for key in (NET, svc("a"), svc("b"))]
+    changes = [Change(Verb.REMOVE, key, because(Reason.DOWN)) for key in (NET, svc("a"), svc("b"))]
     steps = removal_order(changes, {})
     assert _text(steps) == (
         "remove service/a, down\nremove service/b, down\nremove network/lab, down <- service/a, service/b\n"
@@ -47,7 +51,7 @@ def test_down_removes_dependents_first() -> None:
 def test_steps_that_wait_for_each_other_are_a_programming_error() -> None:
     desired = {d.key: d for d in (service("a", needs=(need("b"),)), service("b", needs=(need("a"),)))}
     with pytest.raises(ValueError, match="wait for each other"):
-        order([Change(Verb.CREATE, key, "") for key in desired], desired)
+        order([Change(Verb.CREATE, key) for key in desired], desired)
 
 
 @given(
@@ -66,7 +70,7 @@ def test_every_step_comes_after_all_it_waits_for(graph: tuple[int, set[tuple[int
         d = service(str(n), needs=tuple(needs[n]))
         desired[d.key] = d
     steps = order(
-        [Change(Verb.CREATE, d.key, "") for d in desired.values()], {d.key: d for d in desired.values()}
+        [Change(Verb.CREATE, d.key) for d in desired.values()], {d.key: d for d in desired.values()}
     )
     place = {step.change.key: i for i, step in enumerate(steps)}
     assert len(steps) == size
@@ -84,5 +88,5 @@ def _text(steps: tuple[Action, ...]) -> str:
 def test_a_new_service_waits_for_the_address_of_a_removed_one(verb, joins, waits):
     new = service("new")
     new = replace(new, resource=replace(new.resource, network_name=joins))
-    actions = order([Change(verb, new.key, ""), Change(Verb.REMOVE, svc("old"), "")], {new.key: new})
+    actions = order([Change(verb, new.key), Change(Verb.REMOVE, svc("old"))], {new.key: new})
     assert any(need("old") in action.after for action in actions) == waits

@@ -135,7 +135,7 @@ class StepLab:
         site = replace(self.site(), known=frozenset(r for m in self.made.values() for r in m.releases))
         if before is not None:
             site = replace(site, previous=before.objects, installed=before.releases)
-        made = kind.apply(Change(verb, key, "a test"), self.settled(spec, key), None, site)
+        made = kind.apply(Change(verb, key), self.settled(spec, key), None, site)
         self.made[key] = made
         return made
 

@@ -233,7 +233,7 @@ def test_which_plans_repeat_a_job(verb, changing, is_repeated):
     seed = Desired(
         Key("service", "seed"), "", "", None, (Need(Key("image", "box")), Need(Key("service", "db")))
     )
-    actions = (Action(Change(Verb.UPDATE, Key.parse(changing), "")), Action(Change(verb, seed.key, "")))
+    actions = (Action(Change(Verb.UPDATE, Key.parse(changing))), Action(Change(verb, seed.key)))
     plan = Plan("lab", "docker", actions, desired={seed.key: seed})
     assert repeated_jobs(plan, ["done", "seed"]) == (["seed"] if is_repeated else [])
 

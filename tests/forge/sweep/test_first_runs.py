@@ -109,7 +109,7 @@ def test_which_changes_may_replace_a_running_program(name, verb, phase, fingerpr
     observed = {
         one: Observed(one, None, None, phase) for one in (Key("service", "db"), Key("cluster", "dev"))
     }
-    actions = (Action(Change(Verb.UPDATE, Key(other, "x"), "")), Action(Change(verb, key, "")))
+    actions = (Action(Change(Verb.UPDATE, Key(other, "x"))), Action(Change(verb, key)))
     plan = Plan("lab", "docker", actions, desired={key: Desired(key, "", fingerprint, None)})
     assert edited_programs(plan, observed) == ([key] if is_edited else [])
 

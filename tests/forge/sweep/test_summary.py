@@ -41,9 +41,9 @@ def test_the_summary_begins_with_what_is_news():
     ]
 
 
-@pytest.mark.parametrize(("reason", "is_counted"), [("ask for it", False), ("--skip names it", True)])
-def test_a_fault_that_nobody_asked_for_is_not_missing(reason, is_counted):
-    kill = on("db", "kill", skip_reason=reason, opt_in=OptIn("ask for it", has_row=True))
+@pytest.mark.parametrize("is_counted", [False, True])
+def test_a_fault_that_nobody_asked_for_is_not_missing(is_counted):
+    kill = on("db", "kill", skip_reason="a reason", is_unrequested=not is_counted)
     rows = [Row(on("db"), Outcome.RECOVERED), Row(kill, Outcome.SKIPPED)]
     assert ("1 of 2 faults were judged." in summary_lines(SweepResult(rows), 5)) == is_counted
 

@@ -12,6 +12,7 @@ from forge.app.lab import LabOptions, find
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Owner
+from forge.render.causes import cause_text
 from forge.stack.pods.pod_inputs import RESTART_ON_MOUNT_CHANGE
 
 pytestmark = pytest.mark.slow
@@ -83,7 +84,9 @@ class EmbeddedLab:
         assert up.up(self.lab, QUIET, self.cancel, self.request)[1].failed == {}
 
     def causes(self):
-        return [action.change.cause for action in up.plan(self.lab, QUIET.note, self.request).plan.actions]
+        return [
+            cause_text(action.change) for action in up.plan(self.lab, QUIET.note, self.request).plan.actions
+        ]
 
     def templates(self):
         return {one["metadata"]["name"]: one["spec"]["template"] for one in self.kube.find("deploy", None)}

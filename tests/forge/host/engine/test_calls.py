@@ -134,3 +134,17 @@ def test_a_call_outlasts_a_restart(engine_at, monkeypatch):
             assert {one.name for one in call.result()} == before
     finally:
         docker_engine.end(home)
+
+
+def test_calls_name_the_api_version_that_docker_has_reported(tmp_path):
+    paths = []
+    with silent_engine(tmp_path / "docker.sock") as server, ThreadPoolExecutor() as pool:
+        calls = SocketCalls(str(tmp_path / "docker.sock"))
+        done = pool.submit(lambda: [calls.start("web", 60) for _ in range(2)])
+        for version in ("1.44", "1.52", "1.52"):  # Docker is upgraded after the first response
+            with server.accept()[0] as connection, connection.makefile("rb") as request:
+                first_line, *_ = iter(request.readline, b"\r\n")
+                paths.append(first_line.split()[1].decode())
+                connection.sendall(f"HTTP/1.1 204 No Content\r\nApi-Version: {version}\r\n\r\n".encode())
+        done.result()
+    assert paths == ["/_ping", "/v1.44/containers/web/start", "/v1.52/containers/web/start"]

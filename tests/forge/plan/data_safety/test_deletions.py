@@ -39,7 +39,7 @@ OTHER_COMMANDS = ("start", "volume resize")
 
 
 def losing(**traits):
-    return Change(Verb.REPLACE, DB, "", (Loss("service/db", "deletes rows", **traits),))
+    return Change(Verb.REPLACE, DB, (), (Loss("service/db", "deletes rows", **traits),))
 
 
 def answer(ask, *arguments):
@@ -54,7 +54,7 @@ def answer(ask, *arguments):
 @pytest.mark.parametrize(
     ("change", "refusing"),
     [
-        (Change(Verb.REPLACE, DB, ""), []),
+        (Change(Verb.REPLACE, DB), []),
         (losing(), [UP, SAVE, *OTHER_COMMANDS]),
         (losing(layer_files=("/log",), is_routine=True), OTHER_COMMANDS),
         (losing(is_conditional=True), []),
@@ -126,10 +126,10 @@ def test_which_outputs_cannot_be_made_again(step, output, lost):
     ],
 )
 def test_a_services_own_files_go_with_it(verb, files, runtime, listed, is_conditional, layer):
-    loss = losses.service_loss(Change(verb, DB, ""), files, runtime)
+    loss = losses.service_loss(Change(verb, DB), files, runtime)
     assert loss.phrase.endswith(f": {listed}")
     assert (loss.is_conditional, loss.layer_files) == (is_conditional, tuple(layer))
-    assert losses.service_loss(Change(verb, DB, ""), [], runtime) is None
+    assert losses.service_loss(Change(verb, DB), [], runtime) is None
 
 
 MAYBE = Loss("x", "may delete x", is_conditional=True)
@@ -154,7 +154,7 @@ MAYBE = Loss("x", "may delete x", is_conditional=True)
 def test_what_a_plan_announces(verb, key, live, refused, found, lost, is_conditional):
     observed = {key: Observed(key, OWNER, "", Phase.PRESENT, **live)}
     recorded = {key: Recorded(key, RecordPhase.CREATED, refused=refused)}
-    (change,) = losses.with_losses([Change(verb, key, "")], observed, recorded, {key: found})
+    (change,) = losses.with_losses([Change(verb, key)], observed, recorded, {key: found})
     names = tuple(loss.name for loss in change.losses)
     assert (names, bool(change.data_loss), bool(names) and not change.has_certain_loss) == (
         lost,

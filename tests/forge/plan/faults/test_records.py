@@ -15,7 +15,8 @@ from forge.plan.faults.records import (
     with_fault,
     without_fault,
 )
-from forge.plan.values import Key
+from forge.plan.values import Change, Key, Verb
+from forge.render.causes import cause_text
 
 NAME = st.from_regex(r"[a-z0-9]([a-z0-9-]{0,8}[a-z0-9])?", fullmatch=True)
 
@@ -111,7 +112,8 @@ def test_a_restored_fault_is_removed() -> None:
 
 
 def test_its_cause_reads_as_a_sentence() -> None:
-    assert Fault("service/web", FaultMode.KILL, 1.0).cause == "undoes fault kill service/web"
+    fault = Fault("service/web", FaultMode.KILL, 1.0)
+    assert cause_text(Change(Verb.START, fault.key, fault.ending)) == "undoes fault kill service/web"
 
 
 def test_a_repeated_disk_fault_knows_that_the_service_has_written_since():

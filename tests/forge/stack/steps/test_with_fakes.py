@@ -364,7 +364,7 @@ def test_a_file_is_deleted_when_its_step_is_removed_or_its_target_changes(fake: 
     lab.run(step.format("a"))
     (key,) = lab.made
     spec = lab.spec(step.format("b"))
-    change = Change(Verb.UPDATE, key, "a test")
+    change = Change(Verb.UPDATE, key)
     kind.apply(
         change,
         lab.settled(spec, key),
@@ -381,7 +381,7 @@ def test_a_passed_wait_is_not_repeated_for_a_job_that_deleted_itself(fake):
     lab, _ = fake
     spec = lab.spec("{type: wait, resource: job/gone, condition: complete, timeout: 10ms}")
     (desired,) = kind.desire(spec, lab.context())
-    change = Change(Verb.UPDATE, desired.key, "")
+    change = Change(Verb.UPDATE, desired.key)
     kind.apply(change, desired, Observed(desired.key, None, desired.fingerprint, Phase.PRESENT), lab.site())
     with pytest.raises(Unhealthy, match="FG0736"):
         kind.apply(change, desired, None, lab.site())
