@@ -4,7 +4,10 @@ The fingerprint excludes the load-balancer pool, the loaded images and the image
 they can change without recreating the cluster.
 """
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
+from threading import Event
 from typing import Final
 
 from forge import delete
@@ -12,17 +15,19 @@ from forge.errors import OperationFailed, Unhealthy, UsageError
 from forge.plan.clusters.kind_config import kind_config, with_absolute_mounts, with_ranges
 from forge.plan.fingerprint import fingerprint
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
-from forge.plan.resources import ClusterResource, Driver
+from forge.plan.resources import ClusterResource, Driver, LoadResource
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Change, Desired, Key, Need, Observed, Verb
 from forge.retry import Deadline
 from forge.spec.images import declared_name
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.step_links import file_writers, kubeconfig_writers, leaves_of
+from forge.threads import repeating
 
 KIND: Final = "cluster"
 _LAB = Key("network", "lab")
 _APPEAR_S = 120.0
+_POLL_S = 0.1
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
@@ -111,9 +116,45 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         return observed.id
     if change.verb is Verb.REPLACE and observed is not None and not observed.kept:
         delete.cluster(observed, resource.full_name, context)
-    return clusters.create(
-        desired.key, resource, context.owner, desired.fingerprint, context.progress, context.cancel
-    )
+    with loading_early(resource, context) as on_nodes_up:
+        return clusters.create(
+            desired.key,
+            resource,
+            context.owner,
+            desired.fingerprint,
+            context.progress,
+            context.cancel,
+            on_nodes_up,
+        )
+
+
+@contextmanager
+def loading_early(cluster: ClusterResource, context: ApplyContext) -> Iterator[Callable[[], None]]:
+    """Begin to load a new cluster's images while its control plane starts, which leaves the machine idle.
+
+    The block creates the cluster, and calls the yielded function once the nodes run. Each image's own action
+    later waits for its load.
+    """
+    waiting = _early_loads(cluster.name, context)
+    are_nodes_up = Event()
+
+    def begin_loads() -> None:
+        if not are_nodes_up.is_set():
+            return
+        for reference in [one for one in waiting if not context.is_pending(Key("image", one))]:
+            waiting.remove(reference)
+            context.images.begin_load(reference, cluster, context.cancel)
+
+    with repeating(begin_loads, _POLL_S):
+        yield are_nodes_up.set
+
+
+def _early_loads(cluster: str, context: ApplyContext) -> list[str]:
+    # Setting the mirrors restarts containerd, and a local registry is reached through them.
+    if Key("mirrors", cluster) in context.desired:
+        return []
+    loads = [one.resource for one in context.desired.values() if one.key.cluster == cluster]
+    return [one.reference for one in loads if isinstance(one, LoadResource) and not (one.via or one.push)]
 
 
 def _connect(desired: Desired, resource: ClusterResource, context: ApplyContext) -> str:

@@ -91,6 +91,7 @@ class Executor:
         self._cancel = cancel
         self._timeout_s = timeout_s
         self._only_restarting: set[Key] = set()
+        self._pending: set[Key] = set()
         self._cache: dict[str, Any] = {}
         self._last_in_sequence: dict[str | None, Key] = {}
         self._with_leftovers: dict[str | None, dict[Key, ApplyResult]] = {}
@@ -109,6 +110,7 @@ class Executor:
             if change.key.kind == "service" and change.verb in _MAY_END and live and live.is_active:
                 self._ending[change.key] = change.verb
         self._shutdown = Shutdown(self._ending, dependencies, self._stop_early)
+        self._pending.update(action.change.key for action in actions)
         self._only_restarting = {action.change.key for action in actions if action.change.only_restarts}
         applied = (action.change.key for action in actions if action.change.verb is not Verb.REMOVE)
         keys = [key for key in applied if key.traits.in_sequence]
@@ -135,6 +137,7 @@ class Executor:
                     self._create_or_update(action, progress, cancel)
             if self._last_in_sequence.get(key.cluster) == key:
                 self._prune_leftovers(key, progress, cancel)
+            self._pending.discard(key)
         except ForgeError as error:
             if self._cancel.is_set() and not isinstance(error, OperationFailed):
                 raise interrupt_error(key) from error
@@ -308,6 +311,7 @@ class Executor:
             note=self._tools.note,
             desired=self.desired,
             crashing_pods=self._tools.crashing_pods,
+            is_pending=lambda key: key in self._pending,
         )
 
 

@@ -5,7 +5,7 @@ after the driver was changed in that file.
 """
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from functools import cached_property
 from pathlib import Path
@@ -144,11 +144,12 @@ class ClusterDrivers:
         fingerprint: str,
         progress: Progress,
         cancel: Cancel,
+        on_nodes_up: Callable[[], None] = lambda: None,
     ) -> str:
         match wanted.driver:
             case Driver.KIND:
                 with engine_errors(f"cannot create {key}"):
-                    return self._kind.create(key, wanted, owner, fingerprint, progress, cancel)
+                    return self._kind.create(key, wanted, owner, fingerprint, progress, cancel, on_nodes_up)
             case Driver.EMBEDDED:
                 return self._embedded.create(key, wanted, owner, fingerprint, progress, cancel)
             case Driver.EXISTING:

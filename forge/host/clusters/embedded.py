@@ -243,7 +243,6 @@ def _wait_for_pods(api: ClusterApi, name: str, since: float, progress: Progress,
     started: dict[str, float] = {}
     with suppress(ApiUnreachable, WrongCluster):
         started = {node["metadata"]["name"]: since for node in api.get("/api/v1/nodes")[1]["items"]}
-    restart.release_stale_leases(api, started)
     pending = partial(restart.pending_pods, api, started)
     if missing := readiness.await_cluster(name, pending, _START_S, progress, cancel):
         progress(WarningNote(f"gave up waiting for {missing}"))
@@ -365,19 +364,22 @@ def _answers_after_silence(target: ClusterTarget, progress: Progress, cancel: Ca
     A stopped daemon refuses the connection, which gives False at once.
     """
 
+    is_gone = False
+
     def silence() -> str:
+        nonlocal is_gone
         try:
             owner_marker.read(ClusterApi(kubeconfig.read(target.folder.kubeconfig)), _PROBE_TIMEOUT_S)
         except ApiUnreachable as error:
-            if not error.timed_out:
+            if error.timed_out:
                 raise
-            return "its API to answer"
+            is_gone = True
+        except WrongCluster, kubeconfig.InvalidKubeconfig:
+            is_gone = True
         return ""
 
-    try:
-        return not readiness.await_cluster(target.key.name, silence, readiness.SILENCE_S, progress, cancel)
-    except ApiUnreachable, WrongCluster, kubeconfig.InvalidKubeconfig:
-        return False
+    is_silent = readiness.await_cluster(target.key.name, silence, readiness.SILENCE_S, progress, cancel)
+    return not (is_silent or is_gone)
 
 
 def _read_marker(api: ClusterApi, status: ProcessStatus) -> owner_marker.OwnerMarker | None:

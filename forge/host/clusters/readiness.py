@@ -52,10 +52,9 @@ def wait(
     """
 
     def check() -> str:
-        missing = pending(api, wanted)
-        if missing and (error := alive()):
+        if error := alive():
             raise error
-        return missing
+        return pending(api, wanted)
 
     if missing := await_cluster(wanted.name, check, timeout_s, progress, cancel):
         raise _timeout_error(wanted.name, missing, timeout_s)
@@ -71,41 +70,46 @@ def await_cluster(
 ) -> str:
     """Poll *missing*, which describes what a cluster still lacks, until it returns "" or time is up.
 
-    Returns its last result. Raises Interrupted on cancellation.
+    Returns its last result. An API that does not answer counts as missing. Raises Interrupted.
     """
-    has_reported_silence = False
+    # A booting node alternates between several connection errors. Only the first is reported, so that they do
+    # not flood the progress output.
+    errors: list[Exception] = []
 
-    def report(lacking: str) -> None:
-        nonlocal has_reported_silence
-        is_silent = lacking.startswith(_NO_RESPONSE)
-        # A booting node alternates between several connection errors. Only the first is reported, so that
-        # they do not flood the progress output.
-        if not (is_silent and has_reported_silence):
-            progress(f"waiting for {lacking}")
-        has_reported_silence = is_silent
+    def check() -> str:
+        try:
+            lacking = missing()
+        except (ApiUnreachable, WrongCluster) as error:
+            errors[1:] = [error]
+            return f"{_NO_RESPONSE} ({errors[0]})"
+        errors.clear()
+        return lacking
 
     first_s, slowest_s = (pause_s, pause_s) if pause_s else (_FIRST_INTERVAL_S, _MAX_INTERVAL_S)
-    lacking = poll_until(missing, Deadline(cancel, timeout_s), report, first_s=first_s, slowest_s=slowest_s)
+    lacking = poll_until(
+        check,
+        Deadline(cancel, timeout_s),
+        lambda reason: progress(f"waiting for {reason}"),
+        first_s=first_s,
+        slowest_s=slowest_s,
+    )
     if lacking and cancel.is_set():
         raise interrupted(name)
-    return lacking
+    return f"{_NO_RESPONSE} ({errors[-1]})" if errors else lacking
 
 
 def pending(api: ClusterApi, wanted: ReadinessGoal) -> str:
     """Describe the first part of a cluster that is not ready, or return "" if the cluster is ready.
 
     It checks the API server, the nodes and the default ServiceAccount, in that order.
+    Raises ApiUnreachable or WrongCluster.
     """
-    try:
-        if api.get("/readyz")[0] != 200:
-            return "its API to become ready"
-        missing = _pending_nodes(api.get("/api/v1/nodes")[1], wanted.nodes)
-        if missing:
-            return missing
-        account = api.get("/api/v1/namespaces/default/serviceaccounts/default")[0]
-        return "" if account == 200 else "the default ServiceAccount"
-    except (ApiUnreachable, WrongCluster) as error:
-        return f"{_NO_RESPONSE} ({error})"
+    if api.get("/readyz")[0] != 200:
+        return "its API to become ready"
+    if missing := _pending_nodes(api.get("/api/v1/nodes")[1], wanted.nodes):
+        return missing
+    account = api.get("/api/v1/namespaces/default/serviceaccounts/default")[0]
+    return "" if account == 200 else "the default ServiceAccount"
 
 
 def _pending_nodes(listed: Any, wanted: int) -> str:

@@ -12,7 +12,7 @@ from typing import Final
 
 from forge.errors import Unhealthy
 from forge.host.clusters import readiness
-from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
+from forge.host.clusters.api import ClusterApi
 from forge.host.clusters.kind import recovery
 from forge.host.clusters.restart import LEASES, list_items
 from forge.plan.interfaces.progress import Cancel, Progress
@@ -35,10 +35,11 @@ def wait(
 
     def pending() -> str:
         nonlocal was_fine
-        missing = _pending(api, since, is_pending if was_fine else None)
         # A controller acts just after it renews its lease, and may then still mark nodes unready. So the
         # cluster has to look fine in two consecutive polls.
         is_confirmed = was_fine
+        was_fine = False  # in case the API does not answer
+        missing = _pending(api, since, is_pending if is_confirmed else None)
         was_fine = not missing
         return missing or ("" if is_confirmed else "its controllers")
 
@@ -53,16 +54,13 @@ def wait(
 
 
 def _pending(api: ClusterApi, since: float, is_pending: IsPending | None) -> str:
-    try:
-        if lapsed := recovery.lapsed_lease(list_items(api, f"{LEASES}/leases"), time.time()):
-            return lapsed
-        pods = list_items(api, "/api/v1/pods")
-        if unready := recovery.unready_since([*list_items(api, "/api/v1/nodes"), *pods], since):
-            return unready
-        slices = list_items(api, "/apis/discovery.k8s.io/v1/endpointslices")
-        services = list_items(api, "/api/v1/services") if is_pending else []
-    except (ApiUnreachable, WrongCluster) as error:
-        return f"its API to answer ({error})"
+    if lapsed := recovery.lapsed_lease(list_items(api, f"{LEASES}/leases"), time.time()):
+        return lapsed
+    pods = list_items(api, "/api/v1/pods")
+    if unready := recovery.unready_since([*list_items(api, "/api/v1/nodes"), *pods], since):
+        return unready
+    slices = list_items(api, "/apis/discovery.k8s.io/v1/endpointslices")
+    services = list_items(api, "/api/v1/services") if is_pending else []
     if unlisted := recovery.pending_endpoints(pods, slices):
         return unlisted
     for address, port in recovery.load_balancer_ports(services, recovery.ready_pods(pods)):

@@ -14,6 +14,7 @@ import tempfile
 import threading
 import weakref
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from concurrent.futures import Future, wait
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -40,7 +41,7 @@ from forge.plan.restarts.live_update import ImageHistory
 from forge.plan.restarts.patch_layer import LayerEntry, NeedsBuild
 from forge.plan.values import Owner
 from forge.spec.images import qualify
-from forge.threads import SharedCalls, all_at_once, meanwhile
+from forge.threads import CANCEL_POLL_S, SharedCalls, all_at_once, in_background, meanwhile
 
 
 def open_images(runtime: str, state_dir: Path, socket: str | None = None) -> Images:
@@ -93,6 +94,9 @@ class EmbeddedImages:
     ) -> str:
         return reference
 
+    def begin_load(self, reference: str, cluster: ClusterResource, cancel: Cancel) -> None:
+        """Do nothing, because embedded clusters load no images."""
+
     def push(self, reference: str, destination: str, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002
         return reference
 
@@ -112,6 +116,8 @@ class EngineImages:
         self._archives: dict[tuple[str, str], SavedImage] = {}
         self._after_layer: dict[tuple[str, ...], dict[Node, NodeStore]] = {}
         """The image store of each node after the last live update, by image reference and cluster names."""
+        self._begun: dict[tuple[str, ...], Future[tuple[object, str]]] = {}
+        """The loads of `begin_load`, by the same key. Each gives its `_inputs` and its result."""
         self._cached_nodes: set[str] = set()
         self._pushed: set[tuple[str, str]] = set()
         self._open_files = ExitStack()
@@ -159,6 +165,13 @@ class EngineImages:
                 current[reference] = node_id
         return current
 
+    def begin_load(self, reference: str, cluster: ClusterResource, cancel: Cancel) -> None:
+        def load() -> tuple[object, str]:
+            inputs = self._inputs(reference, [cluster])
+            return inputs, self._load(reference, [cluster], lambda _: None, cancel, None)
+
+        self._begun[reference, cluster.full_name] = in_background(load)
+
     def load(
         self,
         reference: str,
@@ -166,6 +179,29 @@ class EngineImages:
         progress: Progress,
         cancel: Cancel,
         via: RegistryRoute | None = None,
+    ) -> str:
+        begun = self._begun.pop((reference, *(cluster.full_name for cluster in clusters)), None)
+        if begun is not None:
+            progress("loading since the nodes started")
+            while not wait([begun], CANCEL_POLL_S).done:
+                if cancel.is_set():
+                    raise _interrupted(reference)
+            # A failure is not raised, because the nodes may only have been too busy starting.
+            if begun.exception() is None and begun.result()[0] == self._inputs(reference, clusters):
+                return begun.result()[1]
+        return self._load(reference, clusters, progress, cancel, via)
+
+    def _inputs(self, reference: str, clusters: Sequence[ClusterResource]) -> object:
+        """Return the ids of the engine's image and of the nodes, for which a load's result holds."""
+        return self._engine.image_id(reference), [node.id for node in self._nodes(clusters)]
+
+    def _load(
+        self,
+        reference: str,
+        clusters: Sequence[ClusterResource],
+        progress: Progress,
+        cancel: Cancel,
+        via: RegistryRoute | None,
     ) -> str:
         engine = self._engine
         image_id = (

@@ -1,6 +1,6 @@
 """Interfaces for managing clusters, their images and their load balancers."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import field
 from pathlib import Path
 from typing import Final, Protocol
@@ -84,12 +84,15 @@ class Clusters(Protocol):
         fingerprint: str,
         progress: Progress,
         cancel: Cancel,
+        on_nodes_up: Callable[[], None] = ...,
     ) -> str:
         """Create the cluster, wait until it is ready and return its id.
 
         The ConfigMap kube-system/forge-owner marks its owner and fingerprint. A partly created cluster of
         this lab is deleted first; a foreign one raises NotOurs. Failure or cancellation leaves nothing
         behind. For EXISTING, only verify the context and cluster identity, and write the access file.
+
+        For KIND, *on_nodes_up* is called once the nodes can take images, while Kubernetes still starts.
         """
         ...
 
@@ -217,6 +220,10 @@ class Images(Protocol):
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
         """Build or live-update the image, and return its id. Raises OperationFailed with the build's log."""
+        ...
+
+    def begin_load(self, reference: str, cluster: ClusterResource, cancel: Cancel) -> None:
+        """Start to load an image in the background. `load` waits for that, and repeats a failed one."""
         ...
 
     def next_layer(self, wanted: ImageResource, owner: Owner) -> Sequence[LayerEntry]:

@@ -115,6 +115,7 @@ class ApplyContext(Frozen):
         crashing_pods: Returns a cluster's StatefulSet pods that were crashing before the run, by UID.
         is_untouched: Returns whether a step is merely repeated: neither it, nor its objects, nor an earlier
             step of its stack has changed.
+        is_pending: Returns whether the run has an action on a resource that has yet to succeed.
     """
 
     host: Host
@@ -138,6 +139,7 @@ class ApplyContext(Frozen):
     desired: Mapping[Key, Desired] = field(default_factory=dict)
     crashing_pods: Callable[[str], Mapping[str, str]] = lambda _: {}
     is_untouched: Callable[[], bool] = lambda: False
+    is_pending: Callable[[Key], bool] = lambda _: False
 
     @property
     def clusters(self) -> Clusters:

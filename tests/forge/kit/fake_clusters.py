@@ -113,6 +113,7 @@ class FakeClusters:
         fingerprint: str,
         progress: Progress,
         cancel: Cancel,
+        on_nodes_up=None,
     ) -> str:
         fleet, call = self.fleet, f"create_cluster {wanted.name}"
         fleet.began(call)

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from forge.frozen import Frozen
-from forge.host.clusters import readiness
-from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
+from forge.host.clusters import readiness, restart
+from forge.host.clusters.api import ClusterApi
 from forge.host.clusters.kind import faulted_nodes, recovery
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.nodes import Node
@@ -19,7 +19,7 @@ BOOT_S: Final = 180.0
 """How long after its start a node counts as booting. Three nodes on two busy cores need about 90 s."""
 
 _FILE: Final = "node-starts.json"
-_LEASE: Final = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
+_POLL_S: Final = 0.4
 
 
 class NodeBoot(Frozen):
@@ -59,7 +59,7 @@ class NodeBoot(Frozen):
 
         *pending* describes what the cluster still lacks. Returns its last result.
         """
-        return readiness.await_cluster(cluster, pending, self.seconds_left, progress, cancel, pause_s=1.0)
+        return readiness.await_cluster(cluster, pending, self.seconds_left, progress, cancel, pause_s=_POLL_S)
 
     def wait_for_api(
         self, cluster: str, pending: Callable[[], str], progress: Progress, cancel: Cancel
@@ -70,22 +70,18 @@ class NodeBoot(Frozen):
         the rest of the nodes' boot time (BOOT_S), but at least SILENCE_S.
         """
         timeout_s = max(self.seconds_left, readiness.SILENCE_S)
-        return readiness.await_cluster(cluster, pending, timeout_s, progress, cancel, pause_s=1.0)
+        return readiness.await_cluster(cluster, pending, timeout_s, progress, cancel, pause_s=_POLL_S)
 
     def pending_workloads(self, api: ClusterApi, probe: AddressProbe) -> str:
         """Describe what a restarted cluster is still waiting for, or return "" if it has recovered.
 
-        That may be its API server, a pod, a controller or a load-balancer address.
+        That may be its API server, a pod, a controller or a load-balancer address. Raises ApiUnreachable or
+        WrongCluster.
         """
-        try:
-            pods, services, lease = (api.get(path) for path in ("/api/v1/pods", "/api/v1/services", _LEASE))
-        except (ApiUnreachable, WrongCluster) as error:
-            return f"its API to answer ({error})"
-        if pods[0] != 200 or services[0] != 200:
-            return "its API to become ready"
-        if missing := recovery.pending(self.started, pods[1]["items"], lease[1]):
+        if missing := restart.pending_pods(api, self.started):
             return missing
-        for address, port in recovery.load_balancer_ports(services[1]["items"], pods[1]["items"]):
+        services, pods = (restart.list_items(api, f"/api/v1/{kind}") for kind in ("services", "pods"))
+        for address, port in recovery.load_balancer_ports(services, pods):
             if probe.is_pending(address, port):
                 return f"load balancer address {address}:{port} to accept connections"
         return ""

@@ -3,8 +3,8 @@
 import os
 import tempfile
 import threading
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
@@ -12,10 +12,11 @@ from typing import Final
 
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.host import command
-from forge.host.clusters import owner_marker, readiness, restart, targets
+from forge.host.clusters import owner_marker, readiness, targets
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.host.clusters.kind import (
     control_planes,
+    dns_probe,
     faulted_nodes,
     foreign,
     inotify,
@@ -107,6 +108,7 @@ class KindClusters:
         fingerprint: str,
         progress: Progress,
         cancel: Cancel,
+        on_nodes_up: Callable[[], None],
     ) -> str:
         program = kind_cli.program(os.environ)
         self._remove_leftovers(key, wanted, owner)
@@ -118,7 +120,7 @@ class KindClusters:
             with self._creation_slot(wanted.name, progress, cancel):
                 self._pull_node_image(wanted, progress, cancel)
                 kind_started = True
-                config = self._create_nodes(program, wanted, progress, cancel)
+                config = self._create_nodes(program, wanted, progress, cancel, on_nodes_up)
                 return self._finish(wanted, folder, metadata, config, progress, cancel)
         except (ForgeError, EngineError) as error:
             # The nodes of a failed creation hold the logs that explain it. They are kept if the next `up` or
@@ -204,7 +206,12 @@ class KindClusters:
             ensure_image(self._engine, ImageResource(wanted.node_image), progress, cancel)
 
     def _create_nodes(
-        self, program: str, wanted: ClusterResource, progress: Progress, cancel: Cancel
+        self,
+        program: str,
+        wanted: ClusterResource,
+        progress: Progress,
+        cancel: Cancel,
+        on_nodes_up: Callable[[], None],
     ) -> kubeconfig.KubeContext:
         """Run kind to create the nodes, and return the new cluster's kubeconfig.
 
@@ -214,16 +221,23 @@ class KindClusters:
         if cached is not None:
             progress(f"using the cached node image {cached}")
             try:
-                return self._run_kind(program, replace(wanted, node_image=cached), progress, cancel)
+                return self._run_kind(
+                    program, replace(wanted, node_image=cached), progress, cancel, on_nodes_up
+                )
             except OperationFailed as error:
                 progress(
                     WarningNote(f"kind failed ({error.why}); trying again without the cached node image")
                 )
                 nodes.remove_all(self._engine, wanted.full_name)
-        return self._run_kind(program, wanted, progress, cancel)
+        return self._run_kind(program, wanted, progress, cancel, on_nodes_up)
 
     def _run_kind(
-        self, program: str, wanted: ClusterResource, progress: Progress, cancel: Cancel
+        self,
+        program: str,
+        wanted: ClusterResource,
+        progress: Progress,
+        cancel: Cancel,
+        on_nodes_up: Callable[[], None],
     ) -> kubeconfig.KubeContext:
         if cancel.is_set():
             raise readiness.interrupted(wanted.name)
@@ -238,7 +252,12 @@ class KindClusters:
             argv += ["--image", wanted.node_image] if wanted.node_image else []
             env = kind_cli.environment(os.environ, self._engine, wanted.network)
             env["KUBECONFIG"] = str(access)
-            ended = command.run(argv, env, folder, kind_cli.progress_parser(progress), cancel, keep=None)
+            hooks = {
+                kind_cli.CONFIGURES_NODES: partial(dns_probe.write_patch, self._engine, wanted.full_name),
+                kind_cli.STARTS_KUBEADM: on_nodes_up,
+            }
+            on_line = kind_cli.progress_parser(progress, hooks)
+            ended = command.run(argv, env, folder, on_line, cancel, keep=None)
             if ended.code is None:
                 raise readiness.interrupted(wanted.name)
             if ended.code:
@@ -292,27 +311,13 @@ class KindClusters:
         self._reconnect_nodes(target, present)
         api = ClusterApi(self._refresh_kubeconfig(target))
         boot = NodeBoot.inspect(self._engine, present)
-
-        # The API serves Leases well before it reports ready, so the stale ones are released before that wait.
-        def pending_leases() -> str:
-            return "" if restart.release_stale_leases(api, boot.started) else "its API to answer"
-
-        boot.wait(wanted.name, pending_leases, progress, cancel)
+        late = ""
+        if boot.started != before.started or boot.is_new(target.folder):
+            probe = AddressProbe(self._engine, present)
+            late = boot.wait(wanted.name, partial(boot.pending_workloads, api, probe), progress, cancel)
         readiness.wait(api, readiness.ReadinessGoal(wanted.name, count), progress, cancel)
-        restarted = boot.started != before.started or boot.is_new(target.folder)
-        probe = AddressProbe(self._engine, present)
-
-        # The controller manager exits once if the API was slow to become ready. That leaves another stale
-        # Lease, so each poll releases them again.
-        def pending() -> str:
-            return (
-                pending_leases()
-                or restart.pending_pods(api, boot.started)
-                or boot.pending_workloads(api, probe)
-            )
-
         # A pod that stays broken must not fail the start, because a later step of this `up` may fix it.
-        if restarted and (late := boot.wait(wanted.name, pending, progress, cancel)):
+        if late:
             progress(WarningNote(f"gave up waiting for {late}"))
         boot.record(target.folder)
 
@@ -384,10 +389,7 @@ class KindClusters:
 
 
 def _pending_api(api: ClusterApi) -> str:
-    with suppress(ApiUnreachable, WrongCluster):
-        if api.get("/readyz", _PROBE_TIMEOUT_S)[0] == 200:
-            return ""
-    return "its API to answer"
+    return "" if api.get("/readyz", _PROBE_TIMEOUT_S)[0] == 200 else "its API to become ready"
 
 
 def _write_marker(api: ClusterApi, metadata: ClusterMetadata) -> str:

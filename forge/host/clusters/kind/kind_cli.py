@@ -11,11 +11,15 @@ from pathlib import Path
 from typing import Any
 
 from forge.errors import ToolMissing
+from forge.host.clusters.kind import dns_probe
 from forge.host.engine import Engine
 from forge.plan.interfaces.progress import Progress
 from forge.plan.resources import ClusterResource
 
 API_VERSION = "kind.x-k8s.io/v1alpha4"
+CONFIGURES_NODES = "Writing configuration"
+STARTS_KUBEADM = "Starting control-plane"
+"""The first step of kind after which it no longer restarts the nodes' containerd."""
 _STEP = re.compile(r"^\s*[•✓✗]\s*(.+?)\s*$")
 _NON_ASCII = re.compile(r"[^\x20-\x7e]+")
 _OVERRIDDEN = re.compile(r"KIND_CLUSTER_NAME|KIND_EXPERIMENTAL_\w+_NETWORK|KUBE.*|DOCKER_DEFAULT_PLATFORM")
@@ -74,7 +78,8 @@ def configuration(wanted: ClusterResource) -> str:
     config = {"nodes": nodes, **given, **own, "name": wanted.full_name}
     patches = config.get("kubeadmConfigPatches") or []
     if isinstance(patches, list):
-        config["kubeadmConfigPatches"] = [_RATE_LIMIT_PATCH, *_ECDSA_PATCHES, *patches]  # later patches win
+        ours = [_RATE_LIMIT_PATCH, *_ECDSA_PATCHES, dns_probe.KUBEADM_PATCH]
+        config["kubeadmConfigPatches"] = [*ours, *patches]  # later patches win
     return json.dumps(config, indent=1)
 
 
@@ -113,8 +118,11 @@ def environment(outer: Mapping[str, str], engine: Engine, network: str | None) -
     return kept
 
 
-def progress_parser(progress: Progress) -> Callable[[str], None]:
-    """Return a line handler that reports each kind step, such as `preparing nodes`, once."""
+def progress_parser(progress: Progress, hooks: Mapping[str, Callable[[], None]]) -> Callable[[str], None]:
+    """Return a line handler that reports each kind step, such as `preparing nodes`, once.
+
+    It also calls the step's function in *hooks*. kind does not wait for that.
+    """
     reported: set[str] = set()
 
     def on_line(line: str) -> None:
@@ -123,5 +131,7 @@ def progress_parser(progress: Progress) -> Callable[[str], None]:
         if step and step not in reported:
             reported.add(step)
             progress(step[:1].lower() + step[1:])
+            if step in hooks:
+                hooks[step]()
 
     return on_line

@@ -9,23 +9,56 @@ from datetime import datetime
 
 from forge.plan.objects import Object
 
+_ELECTED = ("kube-controller-manager", "kube-scheduler")
+_BEHIND_READYZ = ("kube-apiserver", "etcd")
 
-def pending(started: Mapping[str, float], pods: Sequence[Object], lease: Object | None) -> str:
+
+def pending(started: Mapping[str, float], pods: Sequence[Object], leases: Sequence[Object]) -> str:
     """Describe a pod or controller that has not come back after a node restart, or return "".
+
+    The caller must have seen the API server's /readyz succeed.
 
     Args:
         started: The Unix time of each node's start, by node name.
-        lease: The controller manager's Lease, if it has one.
     """
+    leaders = _leaders(started, leases)
+    has_one_api_server = [_component(pod) for pod in pods].count("kube-apiserver") == 1
+    for name, node in leaders.items():
+        if not node:
+            return f"{name} to take its lease"
     for pod in pods:
-        boot = started.get(pod["spec"].get("nodeName"), 0.0)
+        node = pod["spec"].get("nodeName")
+        # The kubelet takes 10 to 20 s to probe the control plane's pods, and no Service depends on that. So
+        # their own work is taken as proof. Behind a load balancer, /readyz speaks for only one API server.
+        is_leader = (_component(pod), node) in leaders.items()
+        if is_leader or (has_one_api_server and _component(pod) in _BEHIND_READYZ):
+            continue
+        boot = started.get(node, 0.0)
         if _is_expected(pod, boot) and not is_ready_since(pod, boot):
             return "pod {namespace}/{name} to become ready".format(**pod["metadata"])
-    spec = (lease or {}).get("spec") or {}
-    holder = str(spec.get("holderIdentity")).partition("_")[0]
-    if holder in started and seconds(spec.get("renewTime")) < started[holder]:
-        return "the controller manager to take its lease"
     return ""
+
+
+def _component(pod: Object) -> str:
+    """Return the name of a control plane's static pod, such as `etcd`, or "" for any other pod."""
+    metadata = pod["metadata"]
+    is_static = "kubernetes.io/config.mirror" in metadata.get("annotations", {})
+    return str(metadata.get("labels", {}).get("component", "")) if is_static else ""
+
+
+def _leaders(started: Mapping[str, float], leases: Sequence[Object]) -> dict[str, str]:
+    """Map the controller manager and the scheduler to the node on which each leads now, or to "".
+
+    One without a Lease is left out, because its leader election is turned off.
+    """
+    leaders = {}
+    for lease in leases:
+        metadata, spec = lease["metadata"], lease["spec"]
+        if metadata["namespace"] == "kube-system" and metadata["name"] in _ELECTED:
+            node = (spec.get("holderIdentity") or "").partition("_")[0]
+            is_renewed = seconds(spec.get("renewTime")) >= started.get(node, 0.0)
+            leaders[metadata["name"]] = node if is_renewed else ""
+    return leaders
 
 
 def pending_endpoints(pods: Sequence[Object], slices: Sequence[Object]) -> str:

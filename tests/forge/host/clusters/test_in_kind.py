@@ -169,6 +169,16 @@ class TestLoad:
         load(images, cluster, reference, told)
         assert told == []
 
+    @pytest.mark.parametrize("is_retagged", [False, True])
+    def test_a_begun_load_counts_only_for_the_same_image(self, images, cluster, docker, tag, is_retagged):
+        reference, told = tag("one"), []
+        images.begin_load(reference, cluster.resource, threading.Event())
+        eventually(lambda: images.on_nodes(cluster.resource, (reference,)), bool, 120)
+        if is_retagged:
+            tag("two", reference)
+        assert load(images, cluster, reference, told) == node_identity(docker, reference)
+        assert ("saving the image" in told) == is_retagged
+
     def test_only_nodes_without_the_image_load_it(
         self, images: Images, cluster: Made, docker: DockerApi, tag: Any
     ) -> None:
@@ -456,3 +466,13 @@ def test_the_test_node_enforces_network_policies_between_workers(cluster: Made) 
     eventually(is_reached, lambda reached: not reached)
     kubectl("delete", "networkpolicy/friends")
     eventually(is_reached, bool)
+
+
+@pytest.mark.long
+@pytest.mark.kind
+def test_coredns_is_probed_every_second_from_its_first_revision(cluster, docker):
+    kubectl = ["kubectl", "--kubeconfig=/etc/kubernetes/admin.conf", "--namespace=kube-system"]
+    found = docker.run("exec", node(cluster, "control-plane"), *kubectl, "get", "deploy/coredns", "-ojson")
+    deployment = json.loads(found)
+    (container,) = deployment["spec"]["template"]["spec"]["containers"]
+    assert (container["readinessProbe"]["periodSeconds"], deployment["metadata"]["generation"]) == (1, 1)

@@ -46,7 +46,6 @@ WANTED = readiness.ReadinessGoal("east", 1)
     ("api", "count", "missing"),
     [
         pytest.param(whole(), 1, "", id="nothing"),
-        pytest.param(whole(readyz=[ApiUnreachable("nobody")]), 1, "its API to answer (nobody)", id="no answer"),
         pytest.param(whole(readyz=[500]), 1, "its API to become ready", id="not ready"),
         pytest.param(whole(nodes=[nodes()]), 1, "its nodes (0 of 1 registered)", id="no node"),
         pytest.param(whole(), 2, "its nodes (1 of 2 registered)", id="one node of two"),
@@ -75,6 +74,17 @@ def test_a_timeout_names_the_pending_check() -> None:
     with pytest.raises(Unhealthy, match="the default ServiceAccount") as late:
         readiness.wait(api, WANTED, print, threading.Event(), timeout_s=0.0)
     assert (late.value.code, late.value.exit_code) == ("FG0703", 6)
+
+
+def test_a_silent_api_is_reported_once_and_by_its_last_error() -> None:
+    told: list[str] = []
+    errors = [ApiUnreachable("refused"), ApiUnreachable("reset")]
+    api: Any = whole(readyz=[*errors, *errors, 200])
+    readiness.wait(api, WANTED, told.append, threading.Event())
+    assert told == ["waiting for its API to answer (refused)"]
+    api = whole(readyz=errors)
+    with pytest.raises(Unhealthy, match=r"its API to answer \(reset\)"):
+        readiness.wait(api, WANTED, print, threading.Event(), timeout_s=1.0)
 
 
 def test_a_cancel_stops_the_wait() -> None:

@@ -52,7 +52,7 @@ def test_the_files_kubeadm_patches_override_forges() -> None:
     wanted = ClusterResource("east", "forge-east", Driver.KIND, kind_config=config)
     *ours, last = json.loads(kind_cli.configuration(wanted))["kubeadmConfigPatches"]
     assert "kube-api-qps" in ours[0]
-    assert ["ECDSA" in patch for patch in ours[1:]] == [True, True]
+    assert ["ECDSA" in patch for patch in ours[1:]] == [True, True, False]
     assert last == "kind: Mine"
 
 
@@ -127,7 +127,7 @@ def test_a_missing_kind_binary_gives_advice(environ: dict[str, str], why: str) -
 
 def test_each_progress_step_is_reported_once() -> None:
     told: list[str] = []
-    tell = kind_cli.progress_parser(told.append)
+    tell = kind_cli.progress_parser(told.append, {"Preparing nodes": lambda: told.append("hook")})
     for line in (
         'Creating cluster "east" ...',
         " • Preparing nodes 📦 📦   ...",
@@ -136,4 +136,4 @@ def test_each_progress_step_is_reported_once() -> None:
         " ✗ Starting control-plane 🕹️",
     ):
         tell(line)
-    assert told == ["preparing nodes", "writing configuration", "starting control-plane"]
+    assert told == ["preparing nodes", "hook", "writing configuration", "starting control-plane"]

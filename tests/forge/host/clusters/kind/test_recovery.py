@@ -46,12 +46,41 @@ def pod(since=AFTER, *, ready=True, phase="Running", node="node", changed=AFTER,
         pytest.param(pod(BEFORE, node="other"), AFTER, "", id="on another node"),
         pytest.param(pod(None, ready=False, phase="Succeeded"), AFTER, "", id="a finished job"),
         pytest.param(pod(BEFORE, deletionTimestamp=BEFORE), AFTER, "", id="being deleted"),
-        pytest.param(pod(), BEFORE, "the controller manager to take its lease", id="endpoints are stale"),
+        pytest.param(pod(), BEFORE, "kube-controller-manager to take its lease", id="endpoints are stale"),
     ],
 )
 def test_pending_recovery_checks(found, renewed, expected):
-    lease = {"spec": {"holderIdentity": "node_1234", "renewTime": renewed}}
-    assert recovery.pending(STARTED, [found], lease) == expected
+    assert recovery.pending(STARTED, [found], [led("kube-controller-manager", renewed)]) == expected
+
+
+def led(name, renewed=AFTER, holder="node_1234"):
+    metadata = {"namespace": "kube-system", "name": name}
+    return {"metadata": metadata, "spec": {"holderIdentity": holder, "renewTime": renewed}}
+
+
+def unprobed(component, node="node", *, is_static=True):
+    annotations = {"kubernetes.io/config.mirror": "hash"} if is_static else {}
+    return pod(ready=False, node=node, labels={"component": component}, annotations=annotations)
+
+
+API, ETCD, SCHEDULER = map(unprobed, ("kube-apiserver", "etcd", "kube-scheduler"))
+NO_LEADER = "kube-scheduler to take its lease"
+
+
+@pytest.mark.parametrize(
+    ("pods", "leases", "expected"),
+    [
+        pytest.param([API, ETCD, SCHEDULER], [led("kube-scheduler")], "", id="each is seen to work"),
+        pytest.param([API, SCHEDULER], [led("kube-scheduler", BEFORE)], NO_LEADER, id="an old lease"),
+        pytest.param([API, SCHEDULER], [led("kube-scheduler", holder="")], NO_LEADER, id="a released lease"),
+        pytest.param([API, SCHEDULER], [], POD, id="without leader election"),
+        pytest.param([API, SCHEDULER], [led("kube-scheduler", holder="other_1")], POD, id="a standby"),
+        pytest.param([API, unprobed("kube-apiserver", "other")], [], POD, id="two API servers"),
+        pytest.param([API, unprobed("etcd", is_static=False)], [], POD, id="the user's own etcd"),
+    ],
+)
+def test_the_control_plane_need_not_wait_for_its_probes(pods, leases, expected):
+    assert recovery.pending(STARTED, pods, leases) == expected
 
 
 @pytest.mark.parametrize(

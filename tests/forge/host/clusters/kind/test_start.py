@@ -43,7 +43,6 @@ def test_a_cluster(tmp_path, monkeypatch, state, silence_s, actions):
     monkeypatch.setattr(readiness, "SILENCE_S", silence_s)
     monkeypatch.setattr(readiness, "wait", lambda *_: None)
     monkeypatch.setattr(driver, "ClusterApi", BusyApi)
-    monkeypatch.setattr(driver.restart, "release_stale_leases", lambda *_: True)
     monkeypatch.setattr(driver.KindClusters, "_refresh_kubeconfig", lambda *_: None)
     target = ClusterTarget(
         Key("cluster", "dev"),
