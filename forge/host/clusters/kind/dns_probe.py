@@ -8,8 +8,9 @@ edit of the Deployment would replace its pods. Before version 1.31, it ignores t
 import json
 from contextlib import suppress
 
-from forge.errors import OperationFailed
-from forge.host.engine import Engine, EngineError
+from forge.errors import ForgeError
+from forge.host.engine import Engine
+from forge.plan.interfaces.progress import Cancel
 
 _FOLDER = "/kind"
 """kubeadm fails if its folder of patches is missing. Every node has this one. Other files are ignored."""
@@ -18,9 +19,9 @@ _PROBE = {"periodSeconds": 1, "failureThreshold": 30}  # a pod still becomes unr
 _WRITE = f'cd {_FOLDER} && printf %s "$0" >partial && mv partial corednsdeployment+strategic.json'
 
 
-def write_patch(engine: Engine, cluster: str) -> None:
+def write_patch(engine: Engine, cluster: str, cancel: Cancel) -> None:
     """Put the patch on the node that will run `kubeadm init`. A late or failed write costs only time."""
     containers = [{"name": "coredns", "readinessProbe": _PROBE}]
     patch = json.dumps({"spec": {"template": {"spec": {"containers": containers}}}})
-    with suppress(EngineError, OperationFailed):
-        engine.exec(f"{cluster}-control-plane", ("sh", "-c", _WRITE, patch))
+    with suppress(ForgeError):
+        engine.exec(f"{cluster}-control-plane", ("sh", "-c", _WRITE, patch), cancel=cancel)

@@ -1,7 +1,6 @@
 """The KIND driver. The kind command creates a cluster; later operations act on its node containers."""
 
 import os
-import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -11,12 +10,10 @@ from pathlib import Path
 from typing import Final
 
 from forge.errors import ForgeError, OperationFailed, Unhealthy
-from forge.host import command
 from forge.host.clusters import owner_marker, readiness, targets
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.host.clusters.kind import (
     control_planes,
-    dns_probe,
     faulted_nodes,
     foreign,
     inotify,
@@ -27,13 +24,12 @@ from forge.host.clusters.kind import (
 )
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.boot import NodeBoot
-from forge.host.clusters.kind.failure import creation_error
+from forge.host.clusters.kind.kind_run import KindRun
 from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.kind.observe import KindObserver
 from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.engine import Engine, EngineError
-from forge.host.images import node_image
 from forge.host.images.pull import ensure_image
 from forge.host.kube import kubeconfig
 from forge.notes import WarningNote
@@ -120,7 +116,8 @@ class KindClusters:
             with self._creation_slot(wanted.name, progress, cancel):
                 self._pull_node_image(wanted, progress, cancel)
                 kind_started = True
-                config = self._create_nodes(program, wanted, progress, cancel, on_nodes_up)
+                run = KindRun(program, self._engine, folder, progress, cancel, on_nodes_up)
+                config = run.create_nodes(wanted)
                 return self._finish(wanted, folder, metadata, config, progress, cancel)
         except (ForgeError, EngineError) as error:
             # The nodes of a failed creation hold the logs that explain it. They are kept if the next `up` or
@@ -204,68 +201,6 @@ class KindClusters:
         """Pull the cluster's `nodeImage` if it is set and missing, because kind shows no pull progress."""
         if wanted.node_image is not None:
             ensure_image(self._engine, ImageResource(wanted.node_image), progress, cancel)
-
-    def _create_nodes(
-        self,
-        program: str,
-        wanted: ClusterResource,
-        progress: Progress,
-        cancel: Cancel,
-        on_nodes_up: Callable[[], None],
-    ) -> kubeconfig.KubeContext:
-        """Run kind to create the nodes, and return the new cluster's kubeconfig.
-
-        It tries the cached node image first if there is one, and falls back to the cluster's own image.
-        """
-        cached = node_image.find(self._engine, wanted)
-        if cached is not None:
-            progress(f"using the cached node image {cached}")
-            try:
-                return self._run_kind(
-                    program, replace(wanted, node_image=cached), progress, cancel, on_nodes_up
-                )
-            except OperationFailed as error:
-                progress(
-                    WarningNote(f"kind failed ({error.why}); trying again without the cached node image")
-                )
-                nodes.remove_all(self._engine, wanted.full_name)
-        return self._run_kind(program, wanted, progress, cancel, on_nodes_up)
-
-    def _run_kind(
-        self,
-        program: str,
-        wanted: ClusterResource,
-        progress: Progress,
-        cancel: Cancel,
-        on_nodes_up: Callable[[], None],
-    ) -> kubeconfig.KubeContext:
-        if cancel.is_set():
-            raise readiness.interrupted(wanted.name)
-        # In the cluster's own folder, `down` also deletes the credentials that a killed run leaves.
-        parent = ClusterDirectory(self._state_dir, wanted.name).path.absolute()
-        with tempfile.TemporaryDirectory(prefix="kind-", dir=parent) as directory:
-            folder = Path(directory)
-            file, access = folder / "kind.yaml", folder / "kubeconfig"
-            file.write_text(kind_cli.configuration(wanted), encoding="utf-8")
-            argv = [program, "create", "cluster", "--name", wanted.full_name]
-            argv += ["--config", str(file), "--kubeconfig", str(access), "--retain"]
-            argv += ["--image", wanted.node_image] if wanted.node_image else []
-            env = kind_cli.environment(os.environ, self._engine, wanted.network)
-            env["KUBECONFIG"] = str(access)
-            hooks = {
-                kind_cli.CONFIGURES_NODES: partial(dns_probe.write_patch, self._engine, wanted.full_name),
-                kind_cli.STARTS_KUBEADM: on_nodes_up,
-            }
-            on_line = kind_cli.progress_parser(progress, hooks)
-            ended = command.run(argv, env, folder, on_line, cancel, keep=None)
-            if ended.code is None:
-                raise readiness.interrupted(wanted.name)
-            if ended.code:
-                raise creation_error(wanted.full_name, ended)
-            try:
-                return kubeconfig.read(access)
-            except kubeconfig.InvalidKubeconfig as error:
-                raise creation_error(wanted.full_name, ended, str(error)) from error
 
     def _finish(
         self,
