@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
+from subprocess import CompletedProcess
 
 from forge.api.calls import call_now, is_not_run, server_error
 from forge.api.evidence import Recording
@@ -249,6 +250,8 @@ class Sender:
                 error = RETURNED_FALSE
             elif status := server_error(value):
                 error = f"status {status}"
+            elif isinstance(value, CompletedProcess) and value.returncode:
+                error = f"exit code {value.returncode}"
             elif is_not_run(value):
                 error = NO_CALL
                 detail = f"wait for the result of the {type(value).__name__} inside the function"

@@ -28,8 +28,8 @@ class Traffic:
     """Calls a function from threads for the length of a `with` block. `Lab.traffic` makes one.
 
     Calls begin on schedule, however slow earlier ones are. A call fails if it raises, takes longer than
-    *timeout*, or returns False or an HTTP response with a 5xx status. One that is due while *concurrency*
-    others still run fails as `not sent`.
+    *timeout*, or returns False, an HTTP response with a 5xx status or a failed `CompletedProcess`. One that
+    is due while *concurrency* others still run fails as `not sent`.
     All `async` functions run on one event loop, so they can share a client, and must not block.
 
     With *inputs*, each call gets the next of them, and the traffic ends with the last. The outcome of a call

@@ -15,7 +15,8 @@ from forge.app.restarts.applied_scripts import AppliedScripts, init_scripts
 from forge.app.restarts.edited_code import EditedCode, find_edited_code
 from forge.app.restarts.jobs import Jobs
 from forge.app.restarts.service_code import built_images, code_folders, named_files
-from forge.errors import Unhealthy
+from forge.errors import Unhealthy, UsageError
+from forge.fault_run.reset import edited_programs
 from forge.fault_run.stores import saves_nothing
 from forge.host.baselines import Baselines
 from forge.host.data_folders import holds_data
@@ -51,13 +52,11 @@ class OldCodeGuard:
         self._only = only
         self._began = time.time()
         self._has_seen_a_plan = False
-        self._in_memory: set[str] = set()
-        """The stores of the user's own lab that were running, and save nothing to disk."""
 
     def check_plan(self, prepared: PreparedPlan, *, will_apply: bool = True) -> None:
         """Check a lab before `up` changes it: a new server might crash on the old schema."""
-        if not self._has_seen_a_plan and prepared.state is not None and not prepared.state.test_suffix:
-            self._in_memory = set(_running_memory_stores(prepared.jobs))
+        if will_apply and prepared.state is not None and not prepared.state.test_suffix:
+            _spare_memory_stores(prepared)
         self._has_seen_a_plan = True
         if self._ignores_edits or prepared.state is None or not prepared.state.resources:
             return
@@ -152,7 +151,7 @@ class OldCodeGuard:
         return {key.name: changed} if changed else {}
 
     def check_lab(self) -> str:
-        """Check the lab once it is up. Returns a warning about old code or an emptied store, or ""."""
+        """Check the lab once it is up. Returns a warning about the edits that do not stop tests, or ""."""
         lab = self._lab
         # A lab with a fault is not brought up to date.
         if not self._has_seen_a_plan and not self._ignores_edits and not lab.is_attached:
@@ -164,14 +163,7 @@ class OldCodeGuard:
             if self._only is None:
                 _require_current_builds(lab)
         doubts = edited.all_files()
-        warnings = [edit_warning(doubts)] if doubts else []
-        # Such a store is often a cache, so its replacement does not stop tests.
-        for name in sorted(self._in_memory & observed.keys()):
-            if (observed[name].started_at or 0.0) > self._began:
-                warnings.append(
-                    f"{name} was replaced for your edit and came back empty, because it saves nothing to disk"
-                )
-        return WarningNote("; ".join(warnings)) if warnings else ""
+        return WarningNote(edit_warning(doubts)) if doubts else ""
 
     def _refuse(self, old: OldCode) -> None:
         if old.servers or old.jobs or old.scripts or old.volumes:
@@ -194,12 +186,17 @@ class OldCodeGuard:
             yield os.path.relpath(path, root) if path.is_relative_to(root) else str(path)
 
 
-def _running_memory_stores(jobs: Jobs) -> Iterator[str]:
-    for name, service in jobs.services.items():
-        live = jobs.observed.get(Key("service", name))
-        command = (*(service.entrypoint or ()), *service.arguments)
-        if live is not None and live.is_active and saves_nothing(service.image or "", command):
-            yield name
+def _spare_memory_stores(prepared: PreparedPlan) -> None:
+    """Raise UsageError FG0874 if the plan would replace a running store that saves nothing to disk."""
+    why = []
+    for key in edited_programs(prepared.plan, prepared.observed):
+        service = prepared.jobs.services.get(key.name) if key.kind == "service" else None
+        if service and saves_nothing(service.image, (*(service.entrypoint or ()), *service.arguments)):
+            why.append(f"{key}: its edit would empty it, because it saves nothing to disk")
+    if why:
+        what = "tests do not apply an edit that deletes data"
+        hint = "if that is safe, run `praxis-forge up`, and then test again"
+        raise UsageError("FG0874", what, why="\n".join(why), hint=hint, changed=False)
 
 
 def _require_current_builds(lab: LocatedLab) -> None:

@@ -5,6 +5,7 @@ import itertools
 import sys
 import threading
 import warnings
+from subprocess import CompletedProcess
 from types import SimpleNamespace
 
 import httpx
@@ -61,6 +62,8 @@ class Handle:
         (lambda: httpx.Response(404), ""),
         (lambda: urllib3.HTTPResponse(status=500), "status 500"),
         (lambda: SimpleNamespace(status=503), ""),
+        (lambda: CompletedProcess(["curl"], 7), "exit code 7"),
+        (lambda: CompletedProcess(["curl"], 0), ""),
         (lambda: 1 / 0, "ZeroDivisionError"),
         (lambda: pytest.fail("no"), "Failed"),
         (leave, "SystemExit"),

@@ -3,17 +3,15 @@
 import json
 import time
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
 from forge.app import up
 from forge.app.restarts import code_recorder, edited_code
-from forge.errors import Unhealthy
+from forge.errors import Unhealthy, UsageError
 from forge.host import file_lists
 from forge.plan.data_safety.deletion_policy import TEST
 from forge.plan.values import Key
-from forge.testing import old_code
 from forge.testing.old_code import OldCodeGuard
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import HEAD, FakeLab
@@ -245,19 +243,17 @@ def test_a_new_image_replaces_the_server_and_not_the_job(project):
     assert project.test() == "web"
 
 
-def test_a_store_that_came_back_empty_is_named(project, monkeypatch):
-    def observe(*_, **__):
-        found = up.plan(project.lab, lambda _: None, project.request).observed
-        return SimpleNamespace(live={key.name: one for key, one in found.items() if key.kind == "service"})
-
-    monkeypatch.setattr(old_code, "observe_services", observe)
-    monkeypatch.setattr(old_code, "_require_current_builds", lambda _: None)
+def test_an_edit_does_not_empty_a_store_that_saves_nothing(project):
     redis = {"args": ["redis-server", "--save", ""]}
     project.start(redis=redis)
-    assert (project.test(), project.guard.check_lab()) == ("", "")
+    assert project.test() == ""
     project.declare(redis=redis | {"env": {"DEBUG": "1"}})
-    assert project.test() == "redis"
-    assert "redis was replaced for your edit and came back empty" in project.guard.check_lab()
+    before = [one.id for one in project.machine.containers.values()]
+    with pytest.raises(UsageError, match="its edit would empty it"):
+        project.test()
+    assert [one.id for one in project.machine.containers.values()] == before
+    project.up()
+    assert project.test() == ""
 
 
 def test_a_pruned_job_is_not_repeated(project):
