@@ -21,22 +21,26 @@ _KEY_KINDS = ("api", "private", "secret", "access", "signing", "encryption", "ma
 _WORDS = {
     **dict.fromkeys(("password", "passwd", "passphrase", "secret", "token", "credential"), Secrecy.CERTAIN),
     **dict.fromkeys(("requirepass", "masterauth", "cookie", "webhookurl", "pepper"), Secrecy.CERTAIN),
+    **dict.fromkeys(("dockerconfigjson", "dockercfg", "connectionstring", "slackapiurl"), Secrecy.CERTAIN),
     **dict.fromkeys((f"{kind}key" for kind in _KEY_KINDS), Secrecy.CERTAIN),
-    **dict.fromkeys(("pass", "pwd", "pw", "pin", "psk", "dsn", "salt"), Secrecy.CERTAIN),
+    **dict.fromkeys(("pass", "pwd", "pw", "pin", "psk", "dsn", "salt", "pat"), Secrecy.CERTAIN),
     **dict.fromkeys(("key", "auth", "webhook", "seed", "license", "licence", "signature"), Secrecy.POSSIBLE),
-    **dict.fromkeys(("otp", "code"), Secrecy.POSSIBLE),
+    **dict.fromkeys(("otp", "code", "encrypt"), Secrecy.POSSIBLE),
 }
 _AMBIGUOUS = frozenset({"pass", "pwd", "salt"})
 """Words that are certain only at the end of a name. Elsewhere, as in `pass_rate`, they are possible."""
-_TOO_SHORT = frozenset({"pw", "pin", "psk", "dsn", "otp", "code"})
-"""Words that count only as a whole word of a name, because `ping` and `encoder` contain them."""
+_WHOLE_WORDS = frozenset({"pw", "pin", "psk", "dsn", "otp", "code", "pat", "encrypt"})
+"""Words that count only as a whole word of a name, because `ping` and `encrypted` contain them."""
 _LOOKALIKES = re.compile(
-    r"bypass|passive|passthrough|tokenizer|keycloak|keyword|author(?!iz)"
-    r"|(?:public|pub|topology|label|partition|sort|cache|routing)keys?"
+    r"(?:by|com|sur)pass|passive|passthrough|tokenizer|keycloak|keyword|author(?!iz)"
+    r"|(?:public|pub|topology|label|partition|sort|cache)keys?|maxtokens"
 )
 _REFERENCES = frozenset({"name", "names", "namespace", "ref", "type"})
 """A name with such an ending, as `secretName`, holds the name of a Secret."""
-_LOCATIONS = frozenset({"file", "path", "dir"})
+_SETTINGS = frozenset({"file", "path", "dir", "domain", "issuer", "ttl", "timeout", "enabled"})
+"""A name with such an ending, as `COOKIE_DOMAIN`, usually holds a setting about a secret."""
+_OFTEN_ALONE = ("key", "keys", "auth", "webhook")
+"""Words that are common in charts by themselves. With a qualifier, or as a variable, they hold the secret."""
 _NAME_PART = re.compile(r"[A-Z]?[a-z0-9]+|[A-Z0-9]+(?![a-z])")
 
 
@@ -49,16 +53,15 @@ def secrecy_of(name: str) -> Secrecy:
         return Secrecy.NONE
     joined = _LOOKALIKES.sub(" ", "".join(parts))
     found = max(_secrecy_by(word, parts, joined) for word in _WORDS)
-    # `key` and `auth` alone are common in charts. With a qualifier, or as a variable, they hold the secret.
-    if found and parts[-1] in ("key", "auth") and (len(parts) > 1 or name.isupper()):
+    if found and parts[-1] in _OFTEN_ALONE and (len(parts) > 1 or name.isupper()):
         return Secrecy.CERTAIN
-    return min(found, Secrecy.POSSIBLE) if parts[-1] in _LOCATIONS else found
+    return min(found, Secrecy.POSSIBLE) if parts[-1] in _SETTINGS else found
 
 
 def _secrecy_by(word: str, parts: list[str], joined: str) -> Secrecy:
-    if word not in (parts if word in _TOO_SHORT else joined):
+    if word not in (parts if word in _WHOLE_WORDS else joined):
         return Secrecy.NONE
-    if (word in _AMBIGUOUS or word in _TOO_SHORT) and word != parts[-1]:
+    if (word in _AMBIGUOUS or word in _WHOLE_WORDS) and not parts[-1].endswith(word):
         return Secrecy.POSSIBLE
     return _WORDS[word]
 
@@ -72,9 +75,9 @@ def may_name_secret(name: str) -> bool:
 
 
 def _ending(word: str) -> str:
-    if word in _AMBIGUOUS or word in _TOO_SHORT:
+    if word in _AMBIGUOUS or word in _WHOLE_WORDS:
         return rf"(?<=[-_.]){word}"
-    return re.sub(r"(key|url)$", r"[-_]?\1", word)
+    return re.sub(r"(key$|url$|string$|api(?=url))", r"[-_]?\1", word)
 
 
 CERTAIN_ENDING = "(?:{})".format(

@@ -5,13 +5,16 @@ import pytest
 from forge.plan.reports.object_diff import field_changes
 from forge.spec.problems import ConfigErrors
 from forge.spec.redaction.logs import LogRedactor
-from forge.spec.redaction.origins import known_values
+from forge.spec.redaction.origins import KnownValues, known_values
 from forge.spec.show import show
 from tests.forge.spec.reading import HEAD, load_text
 
 CERTAIN = ["password", "PGPASSWORD", "erlangCookie", "webhookUrl", "apiKey", "DB_PASS", "SENTRY_DSN", "client_secret"]  # fmt: skip
+CERTAIN += ["dockerconfigjson", "slack_api_url", "GITHUB_PAT", "AZURE_STORAGE_CONNECTION_STRING"]
 POSSIBLE = ["key", "auth", "webhook", "seed", "license", "signature", "otp", "accessCode", "passwordFile"]
+POSSIBLE += ["encrypt", "COOKIE_DOMAIN", "TOKEN_ISSUER"]
 HARMLESS = ["repository", "secretName", "existingSecret", "topologyKey", "keycloak", "ping", "encoder", "author"]  # fmt: skip
+HARMLESS += ["MAX_TOKENS", "compass", "path", "encrypted"]
 
 
 def lab(values, step="version: '1'"):
@@ -43,6 +46,13 @@ def test_logs_are_searched_only_for_certain_names(name):
     known = known_values(load_text(lab(f"{{{name}: walnut}}")))
     assert ("walnut" in known.redactor().text("got walnut")) == (name not in CERTAIN)
     assert ("hazel" in LogRedactor([]).text(f"{name}=hazel")) == (name not in CERTAIN)
+
+
+@pytest.mark.parametrize("name", ["PAGERDUTY_ROUTING_KEY", "DBPASS", "APP_KEYS", "SLACK_WEBHOOK"])
+def test_the_value_of_a_pods_variable_is_masked_in_logs(name):
+    known = KnownValues()
+    known.add_credentials(name, "walnut")
+    assert known.redactor().text("got walnut") == "got ***"
 
 
 @pytest.mark.parametrize("line", ["secret/db-password: not created yet", "max_tokens=100", "PWD=/srv"])
