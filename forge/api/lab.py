@@ -489,12 +489,12 @@ class Lab:
         """
         __tracebackhide__ = True
         self._timeline.find_crashes()
-        crashed = [event.text for event in self._timeline.events if event.lane == CRASH]
+        crashed = [event for event in self._timeline.events if event.lane == CRASH]
         new = crashed[self._crashes_reported :]
         self._crashes_reported = len(crashed)
         if new:
-            text = "; ".join(dict.fromkeys(new))
-            if "without a fault" in text:
+            text = "; ".join(dict.fromkeys(event.text for event in new))
+            if any(event.exit for event in new):
                 earlier = [span.text for span in self._timeline.faults()]
                 text += f". The cause may be `{earlier[-1]}`" if earlier else ""
                 text += ". If that is intended, call lab.expect_crash first"

@@ -72,13 +72,14 @@ class TimelineEvent(Frozen):
     """An event on a test's timeline, at the Unix time *at*. *took_s* is how long it took.
 
     lane: `fault`, `restore`, `note`, `wait`, `failed-wait` or `crash`. A crash is seen at *at*, and happened
-    up to *took_s* earlier.
+    up to *took_s* earlier. If a service has ended without a fault, *exit* has its name and how it ended.
     """
 
     at: float
     lane: str
     text: str
     took_s: float = 0.0
+    exit: str = ""
 
 
 class FaultSpan(Frozen):

@@ -309,7 +309,9 @@ class Timeline:
                 for name, how in find(self._runs, runs).items():
                     lane = NOTE if name in self.may_crash else CRASH
                     text = f"service {name} {how} without a fault"
-                    self.events.append(TimelineEvent(now, lane, text, now - self._inspected_at))
+                    self.events.append(
+                        TimelineEvent(now, lane, text, now - self._inspected_at, f"{name} {how}")
+                    )
                 for name in () if after_restarts else unexplained_exits(self._runs, runs):
                     self.events.append(TimelineEvent(now, NOTE, f"service {name} {Mark.EXITED.value}"))
             self._runs = runs

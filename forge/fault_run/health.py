@@ -3,7 +3,6 @@
 from collections.abc import Collection, Iterator
 
 from forge.frozen import Frozen
-from forge.plan.network.listeners import DOES_NOT_LISTEN
 from forge.plan.readiness import states as readiness
 from forge.plan.readiness.crashes import ServiceRun, repeats_after_success
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
@@ -32,7 +31,7 @@ def has_exited(live: Observed) -> bool:
 
 def silent_services(status: LabStatus) -> set[Key]:
     """Return the services that publish a port on which they do not listen, as for a debugger."""
-    return {row.key for row in status.rows if row.health_detail.startswith(DOES_NOT_LISTEN)}
+    return {row.key for row in status.rows if row.is_not_listening}
 
 
 def ailments(
@@ -46,7 +45,7 @@ def ailments(
     """
     for row in status.rows:
         name = row.key.name if row.key.kind == "service" else ""
-        is_as_before = row.key in silent and row.health_detail.startswith(DOES_NOT_LISTEN)
+        is_as_before = row.key in silent and row.is_not_listening
         if row.health is Health.UNHEALTHY and not is_as_before:
             text = f"{row.key} is unhealthy: {row.health_detail}"
             for ailing in _unready_workloads(row) or [name]:

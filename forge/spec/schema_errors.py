@@ -11,7 +11,17 @@ from typing import Any
 from pydantic_core import ErrorDetails
 
 from forge.frozen import Frozen
-from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, display_key, kind_of
+from forge.spec.parser.nodes import (
+    ListNode,
+    MapNode,
+    Node,
+    Path,
+    ScalarNode,
+    ValueType,
+    at,
+    display_key,
+    kind_of,
+)
 from forge.spec.problems import Problem
 from forge.spec.redaction.names import may_name_secret
 from forge.spec.redaction.spans import doubtful_parts, holds_secrets
@@ -35,14 +45,14 @@ _REUSE_KEYS = {
 """Hints for `include`, `repeat` and similar keys when they stand in the wrong place."""
 
 _EXPECTED_TYPES = {
-    "string_type": "a string",
-    "int_type": "an integer",
-    "bool_type": "a boolean",
-    "tuple_type": "a list",
-    "mapping_type": "a mapping",
-    "dict_type": "a mapping",
-    "model_type": "a mapping",
-    "model_attributes_type": "a mapping",
+    "string_type": ValueType.STRING,
+    "int_type": ValueType.INTEGER,
+    "bool_type": ValueType.BOOLEAN,
+    "tuple_type": ValueType.LIST,
+    "mapping_type": ValueType.MAPPING,
+    "dict_type": ValueType.MAPPING,
+    "model_type": ValueType.MAPPING,
+    "model_attributes_type": ValueType.MAPPING,
 }
 
 
@@ -183,22 +193,22 @@ def _not_one_of(what: str, value: object, options: list[str], path: Path) -> Sch
     return SchemaViolation("FG0104", f"{said} {what or listed}", path, help_)
 
 
-def _wrong_type(wanted: str, path: Path, root: Node) -> SchemaViolation:
+def _wrong_type(wanted: ValueType, path: Path, root: Node) -> SchemaViolation:
     node = at(root, path)
     if node is None:  # the path points inside an element written in short form
         node = at(root, path[:-1])
-    has, help_ = kind_of(node) if node else "nothing", ""
-    if has == "nothing":
+    has, help_ = kind_of(node) if node else ValueType.NOTHING, ""
+    if has is ValueType.NOTHING:
         help_ = "write a value, or remove the key"
-    elif wanted == "a string" and has in ("a number", "a boolean"):
+    elif wanted is ValueType.STRING and has in (ValueType.NUMBER, ValueType.BOOLEAN):
         help_ = "put the value in quotes"
-    elif wanted in ("an integer", "a boolean") and has == "a string":
-        example = "true or false" if wanted == "a boolean" else wanted
+    elif wanted in (ValueType.INTEGER, ValueType.BOOLEAN) and has is ValueType.STRING:
+        example = "true or false" if wanted is ValueType.BOOLEAN else wanted
         quoted = isinstance(node, ScalarNode) and not node.plain
         help_ = "write it without quotes" if quoted else f"write {example}"
-    elif wanted == "a list":
+    elif wanted is ValueType.LIST:
         help_ = "write one or more items, each after a dash, or in [ ]"
-    elif wanted == "a mapping":
+    elif wanted is ValueType.MAPPING:
         keys = keys_at(path)
         help_ = (
             f"write a mapping with these keys: {', '.join(keys)}"
@@ -211,7 +221,7 @@ def _wrong_type(wanted: str, path: Path, root: Node) -> SchemaViolation:
         path,
         help_,
         hides=(path,)
-        if wanted in ("a list", "a mapping") and path and _may_be_secret(path[-1], path, root)
+        if wanted in (ValueType.LIST, ValueType.MAPPING) and path and _may_be_secret(path[-1], path, root)
         else (),
     )
 

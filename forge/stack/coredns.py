@@ -76,13 +76,15 @@ def await_coredns(kube: Kube, cancel: Cancel, progress: Progress) -> None:
 
     def pending() -> str:
         live = kube.get(*_DEPLOYMENT.address)
-        state, reason = available.check([live]) if live else (WaitState.MET, "")
-        if state is WaitState.FAILED:
+        if not live:
+            return ""
+        result = available.check([live])
+        if result.state is WaitState.FAILED:
             what, hint = f"{_DEPLOYMENT} did not become available", "check the zone and its upstreams"
             raise Unhealthy(
-                "FG0767", what, why=reason, hint=hint, changed=True, detail=available.diagnostics()
+                "FG0767", what, why=result.reason, hint=hint, changed=True, detail=available.diagnostics()
             )
-        return reason
+        return result.reason
 
     if reason := poll_until(pending, Deadline(cancel, _ROLLOUT_S)):
         progress(WarningNote(f"CoreDNS has not loaded the new Corefile yet: {reason}"))

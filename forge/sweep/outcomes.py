@@ -4,14 +4,13 @@ The outcomes use the same checks as the assertions of forge.api, so a sweep and 
 """
 
 import math
-import re
 import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from forge.api import verdicts
 from forge.api.evidence import Recording, missed_rate, missing_evidence
-from forge.api.observations import FaultSpan, Request
+from forge.api.observations import FaultSpan, Request, TimelineEvent
 from forge.app.systems.base import OWN_LAB, System
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.rejections import RateLimit, rate_limit, without_rate_limit
@@ -21,7 +20,6 @@ from forge.sweep.intervals import Interval
 from forge.sweep.selection import Experiment
 
 _WHOLE_OUTAGE = 0.8
-_EXIT = re.compile(r"service (\S+ (?:exited|stopped running).*) without a fault")
 
 
 class Row(Frozen):
@@ -222,10 +220,10 @@ def _with_needed_hold(row: Row, hold_s: float) -> Row:
     )
 
 
-def with_remarks(row: Row, remarks: Sequence[str]) -> Row:
+def with_remarks(row: Row, remarks: Sequence[TimelineEvent]) -> Row:
     """Add the notes that the timeline got during a round, such as a service's exit."""
-    exits = [found[1] for found in map(_EXIT.fullmatch, remarks) if found]
-    notes = [text.removesuffix(" without a fault") for text in remarks]
+    exits = [one.exit for one in remarks if one.exit]
+    notes = [f"service {one.exit}" if one.exit else one.text for one in remarks]
     return replace(row, exits=tuple(dict.fromkeys(exits))).with_notes(*dict.fromkeys(notes))
 
 

@@ -268,7 +268,7 @@ class Sweep:
         self._damage = after.damage
         recording = recording_since(self._traffic, period.began)
         row = judge(experiment, recording, hold_s, after.damage, self._judge.mask)
-        remarks = [one.text for one in recording.events if one.lane == NOTE and one.at >= period.began]
+        remarks = [one for one in recording.events if one.lane == NOTE and one.at >= period.began]
         if row.outcome is not Outcome.UNAFFECTED or after.lapse:
             self._rounds.keep_logs(name, experiment.target)
         # In an attachment, the damage after a lapse may be the work of `docker compose down`.

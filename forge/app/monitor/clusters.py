@@ -297,7 +297,7 @@ def _workload(
         summary = status.get("phase", "Pending").lower()
     if state is Readiness.PRESENT:
         return Workload(ref, ItemHealth.UNKNOWN, summary, reason)
-    if state.is_ok or summary == "succeeded":
+    if state.is_ok or status.get("phase") == "Succeeded":
         return Workload(ref, ItemHealth.HEALTHY if wanted else ItemHealth.STOPPED, summary, reason)
     is_new = ref.kind == "Job" or now - max(restored_at, *map(_created, (one, *pods))) < _STARTING_S
     health = ItemHealth.STARTING if is_new and state is Readiness.WAITING else ItemHealth.FAILING

@@ -5,7 +5,7 @@ from collections.abc import Collection
 
 from forge.errors import Unhealthy
 from forge.plan.interfaces.host import Host
-from forge.plan.network.listeners import DOES_NOT_LISTEN, Listener, mix_up, unserved
+from forge.plan.network.listeners import Listener, mix_up, unserved
 from forge.plan.readiness.states import Cause, Program, Verdict
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Key
@@ -49,8 +49,8 @@ class PortsTarget:
             self._listening_since = self._listening_since or time.monotonic()
             if time.monotonic() - self._listening_since >= self._patience_s:
                 return Program()
-        reason = f"{DOES_NOT_LISTEN} {missing[0].container}"
-        return Program(controller=Verdict(Cause.STARTING, reason))
+        reason = f"it does not listen on its published port {missing[0].container}"
+        return Program(controller=Verdict(Cause.STARTING, reason, is_not_listening=True))
 
     def failure(self, verdict: Verdict) -> Unhealthy:
         what = f"{self.owner} did not come up"

@@ -97,8 +97,7 @@ class ResourceTarget:
         if live is None:
             return Program()
         if not is_custom(self.ref.api_version):
-            state, reason = readiness(live)
-            reason = reason.removeprefix(f"{self.ref}: ")
+            state, reason = readiness(live, with_name=False)
             return Program() if state.is_ok else Program(controller=Verdict(Cause.STARTING, reason))
         is_final = reports_generation(live) and (says_ready(live) or not self.has_parts())
         may_still_change = self.wait is not None and not self.wait.state.is_lasting

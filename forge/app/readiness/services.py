@@ -267,7 +267,8 @@ def service_health(host: Host, desired: Desired | None, live: Observed, look: Lo
             state = replace(state, probe=Probe.PASSED if result.ok else Probe.PENDING, detail=result.detail)
     verdict = look.judge(Program([state], ports.controller))
     if verdict.cause is not Cause.NONE:
-        return HealthReport(ProbeResult(ok=False, detail=verdict.reason), endpoints=endpoints)
+        failed = ProbeResult(ok=False, detail=verdict.reason)
+        return HealthReport(failed, endpoints=endpoints, is_not_listening=verdict.is_not_listening)
     remarks = (verdict.remark,) if verdict.remark else ()
     return HealthReport(result if verdict.is_judged else None, remarks, verdict.is_judged, endpoints)
 

@@ -6,7 +6,7 @@ The impairments are written to files that the supervisor and each cluster's daem
 import json
 from collections.abc import Collection, Mapping
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -103,11 +103,13 @@ class EmbeddedLinks:
         what = f"cannot refuse the connections to {refusal.target}"
         clusters = ", ".join(peer.name for peer in refusal.peers if peer.kind == "cluster")
         of_pods = f"the embedded runtime cannot refuse the connections of the pods in {clusters}"
-        why = refusals.why_escaped(refusal, self._report())
+        report = self._report()
+        why = refusals.why_escaped(refusal, report)
         if why or (clusters and not refusal.is_for_all):
             hint = _hint()
-            if why.endswith(refusals.ONLY_HOST):
-                peers = " ".join(f"--peer {peer.name}" for peer in (*refusal.peers, HOST))
+            with_host = replace(refusal, peers=(*refusal.peers, HOST))
+            if why and not refusals.why_escaped(with_host, report):
+                peers = " ".join(f"--peer {peer.name}" for peer in with_host.peers)
                 hint = f"refuse this machine too, with {peers}"
             raise ToolMissing("FG0795", what, why=why or of_pods, hint=hint, changed=False)
         if why := self._why_pods_are_spared(refusal):

@@ -6,8 +6,6 @@ from typing import Any
 from forge.plan.faults.links import Refusal
 from forge.plan.faults.records import HOST
 
-ONLY_HOST = "a published port, where only the peer `host` is refused"
-
 
 def callers(refusal: Refusal) -> list[str]:
     """Return the peers that the supervisor can refuse, by its names for them."""
@@ -31,7 +29,7 @@ def why_escaped(refusal: Refusal, report: Mapping[str, Any]) -> str:
         if port not in report["published"][receiver]:
             return f"{way}, a port that the kernel chose, where Forge does not relay it"
         if HOST not in refusal.peers:
-            return f"{way}, {ONLY_HOST}"
+            return f"{way}, a published port, where only the peer `host` is refused"
     return ""
 
 

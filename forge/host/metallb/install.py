@@ -151,7 +151,7 @@ class MetalLB:
                     return
             if cancel.is_set():
                 raise _interrupted(cluster)
-            reason = "it does not exist" if found is None else pods.check([found])[1]
+            reason = "it does not exist" if found is None else pods.check([found]).reason
             if reason != reported:
                 reported = reason
                 progress(reason)

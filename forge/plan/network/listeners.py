@@ -5,8 +5,6 @@ from collections.abc import Collection, Iterator, Sequence
 from forge.frozen import Frozen
 from forge.plan.resources import PortBinding, ServiceResource
 
-DOES_NOT_LISTEN = "it does not listen on its published port"
-
 
 class Listener(Frozen):
     """A TCP socket on which a service accepts connections.

@@ -115,6 +115,8 @@ class Verdict(Frozen):
         is_at_work: True if the program is running and its outcome is still open: it was restarted after a
             crash, or it is a Job that `up` does not wait for.
         is_slow_crash: True if the program is down after a run that was long enough to count as ready.
+        is_not_listening: True if the reason is that a service does not listen on a published port.
+        unnamed: The reason without the name of `pod`, if that is set.
     """
 
     cause: Cause = Cause.NONE
@@ -125,6 +127,8 @@ class Verdict(Frozen):
     is_judged: bool = True
     is_at_work: bool = False
     is_slow_crash: bool = False
+    is_not_listening: bool = False
+    unnamed: str = field(default="", compare=False)
 
     @property
     def state(self) -> State:
@@ -200,7 +204,7 @@ def _of_pod(verdict: Verdict, pod: str) -> Verdict:
         return verdict
     reason = verdict.reason and f"pod {pod}: {verdict.reason}"
     remark = verdict.remark and f"pod {pod}: {verdict.remark}"
-    return replace(verdict, pod=pod, reason=reason, remark=remark)
+    return replace(verdict, pod=pod, reason=reason, remark=remark, unnamed=verdict.reason)
 
 
 def _judge_restarts(container: ContainerState, uptime_s: float, min_uptime_s: float, since: float) -> Verdict:

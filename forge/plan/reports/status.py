@@ -59,6 +59,7 @@ class HealthReport(Frozen):
         is_judged: False if nothing shows whether the resource works.
         endpoints: Where this machine reaches a service without an image, as `up` prints it.
         workloads: For a step, the status of each of its workloads.
+        is_not_listening: As in `Verdict`.
     """
 
     probe: ProbeResult | None = None
@@ -66,6 +67,7 @@ class HealthReport(Frozen):
     is_judged: bool = True
     endpoints: tuple[str, ...] = ()
     workloads: tuple[WorkloadStatus, ...] = ()
+    is_not_listening: bool = False
 
     @classmethod
     def of_objects(cls, verdicts: Mapping[str, Verdict]) -> HealthReport:
@@ -95,6 +97,7 @@ class ResourceStatus(Frozen):
     endpoints: tuple[str, ...] = ()
     workloads: tuple[WorkloadStatus, ...] = ()
     unfinished: str = ""
+    is_not_listening: bool = False
 
     @property
     def title(self) -> str:
@@ -188,6 +191,7 @@ def resource_status(
         report.remarks,
         report.endpoints,
         report.workloads,
+        is_not_listening=report.is_not_listening,
     )
 
 

@@ -6,6 +6,7 @@ Lines and columns start at 1. An alias shares its anchor's node object.
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
+from enum import StrEnum
 
 from forge.frozen import Frozen
 from forge.spec.parser.scalars import Scalar, SpelledFloat
@@ -124,17 +125,29 @@ def with_scalars(node: Node, change: Callable[[ScalarNode, Path], ScalarNode], p
     return change(node, path)
 
 
-def kind_of(node: Node) -> str:
-    """Name the node's type for error messages."""
+class ValueType(StrEnum):
+    """The type of a value in forge.yaml, as an error message names it."""
+
+    MAPPING = "a mapping"
+    LIST = "a list"
+    NOTHING = "nothing"
+    BOOLEAN = "a boolean"
+    STRING = "a string"
+    NUMBER = "a number"
+    INTEGER = "an integer"
+
+
+def kind_of(node: Node) -> ValueType:
+    """Return the type of a node's value."""
     if isinstance(node, MapNode):
-        return "a mapping"
+        return ValueType.MAPPING
     if isinstance(node, ListNode):
-        return "a list"
+        return ValueType.LIST
     if node.value is None:
-        return "nothing"
+        return ValueType.NOTHING
     if isinstance(node.value, bool):
-        return "a boolean"
-    return "a string" if isinstance(node.value, str) else "a number"
+        return ValueType.BOOLEAN
+    return ValueType.STRING if isinstance(node.value, str) else ValueType.NUMBER
 
 
 def child(node: Node, step: str | int) -> Node | None:

@@ -93,15 +93,14 @@ def check_hook(ref: ObjectRef, kube: Kube) -> Unready | None:
         phase = (live.get("status") or {}).get("phase")
         if phase == "Succeeded":
             return None
-        reason = _without_name(readiness(live)[1], live) or "it has not completed"
+        reason = readiness(live, with_name=False)[1] or "it has not completed"
         return Unready(ref, reason, live, (live,), is_hook=True, has_failed=phase == "Failed")
     check = ConditionCheck(kube, parse_condition("complete"))
-    state, reason = check.check([live])
-    if state is WaitState.MET:
+    result = check.check([live])
+    if result.state is WaitState.MET:
         return None
-    reason = _without_name(reason, live).replace("it has no condition complete yet", "it has not completed")
     has_failed = outcome(live).state is WaitState.FAILED
-    return Unready(ref, reason, live, tuple(check.pods), is_hook=True, has_failed=has_failed)
+    return Unready(ref, result.short_reason, live, tuple(check.pods), is_hook=True, has_failed=has_failed)
 
 
 def check_object(ref: ObjectRef, kube: Kube) -> Unready | None:
@@ -111,22 +110,14 @@ def check_object(ref: ObjectRef, kube: Kube) -> Unready | None:
         return Unready(ref, "it does not exist yet")
     if has_pods(ref):
         check = ConditionCheck(kube, parse_condition("available"))
-        state, reason = check.check([live])
-        if state is WaitState.MET:
+        result = check.check([live])
+        if result.state is WaitState.MET:
             return None
-        return Unready(ref, _without_name(reason, live), live, tuple(check.pods))
-    found, reason = readiness(live)
+        return Unready(ref, result.short_reason, live, tuple(check.pods))
+    found, reason = readiness(live, with_name=False)
     if found.is_ok:
         return None
-    return Unready(ref, _without_name(reason, live), live, (live,) if ref.kind == "Pod" else ())
-
-
-def _without_name(reason: str, live: Object) -> str:
-    """Remove the object's own name from the start of a reason, because `Unready` prints it."""
-    ref = ObjectRef.of(live)
-    if reason.startswith(f"{ref} has failed"):
-        return reason.replace(str(ref), "it", 1)
-    return reason.removeprefix(f"{ref}: ").removeprefix(f"pod {ref.name}: ")
+    return Unready(ref, reason, live, (live,) if ref.kind == "Pod" else ())
 
 
 def _phase(hook: Object) -> str:

@@ -170,9 +170,11 @@ def _with_pod_status(verdict: WaitResult, condition: WaitCondition, pods: Iterab
             return found
         if found.state is WaitState.WAITING and not waiting:
             waiting = found.reason
-    if verdict.state is WaitState.FAILED:
+    if verdict.state is WaitState.FAILED or not waiting:
         return verdict
-    return WaitResult(WaitState.WAITING, f"{verdict.reason}; {waiting}" if waiting else verdict.reason)
+    return WaitResult(
+        WaitState.WAITING, f"{verdict.reason}; {waiting}", unnamed=f"{verdict.short_reason}; {waiting}"
+    )
 
 
 def _check_object(condition: WaitCondition, obj: Object) -> WaitResult:
@@ -220,6 +222,8 @@ def _check_replicas(condition: WaitCondition, obj: Object, status: Mapping[str, 
         if isinstance(wanted, int) and isinstance(ready, int) and "observedGeneration" in status:
             state = WaitState.MET if ready >= wanted else WaitState.WAITING
             return _about(obj, state, f"{ready} of {wanted} are ready")
+    if obj.get("kind") == "Job" and condition.type == "complete":
+        return _about(obj, WaitState.WAITING, "it has not completed")
     return _about(obj, WaitState.WAITING, f"it has no condition {condition.type} yet")
 
 

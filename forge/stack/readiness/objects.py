@@ -1,6 +1,7 @@
 """Classify the readiness of applied Kubernetes objects."""
 
 from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
 from enum import StrEnum
 from typing import Any, Final
 
@@ -65,8 +66,10 @@ def has_own_status(ref: ObjectRef) -> bool:
     return is_custom(ref.api_version) or (ref.kind in (*_READY_CONDITIONS, "Namespace") and not has_pods(ref))
 
 
-def readiness(obj: Object | None, pods: Iterable[Object] = ()) -> tuple[Readiness, str]:
-    """Return the object's readiness and, if it is not ready, the reason."""
+def readiness(
+    obj: Object | None, pods: Iterable[Object] = (), *, with_name: bool = True
+) -> tuple[Readiness, str]:
+    """Return the object's readiness and, if it is not ready, the reason, which may begin with its name."""
     if obj is None:
         return Readiness.GONE, "it no longer exists"
     if (obj.get("metadata") or {}).get("deletionTimestamp"):
@@ -75,10 +78,14 @@ def readiness(obj: Object | None, pods: Iterable[Object] = ()) -> tuple[Readines
     if is_custom(obj.get("apiVersion", "")):
         return readiness_of(judge_resource(obj))
     if kind in ("Pod", *_WITH_PODS):
-        return readiness_of(judge(program_of(obj, pods)))
+        verdict = judge(program_of(obj, pods))
+        return readiness_of(
+            replace(verdict, reason=verdict.unnamed) if kind == "Pod" and not with_name else verdict
+        )
     if kind in _READY_CONDITIONS:
         result = evaluate_condition(parse_condition(_READY_CONDITIONS[kind]), [obj])
-        return Readiness.READY if result.state is WaitState.MET else Readiness.WAITING, result.reason
+        reason = result.reason if with_name else result.short_reason
+        return Readiness.READY if result.state is WaitState.MET else Readiness.WAITING, reason
     missing = _pending_reason(kind, obj)
     if missing is None:
         return Readiness.PRESENT, ""

@@ -47,11 +47,11 @@ class ConditionCheck:
         """The pods, of the current revision, of the workloads that the last call of `check` looked at."""
         return self._pods
 
-    def check(self, objects: Sequence[Object]) -> tuple[WaitState, str]:
+    def check(self, objects: Sequence[Object]) -> WaitResult:
         self._objects, self._pods = objects, ()
         self._result = evaluate_condition(self.condition, objects)
         if not self.condition.is_workload:
-            return self._result.state, self._result.reason
+            return self._result
         workloads = [one for one in objects if has_pods(ObjectRef.of(one))]
         telling: list[Object] = []
         for workload in workloads:
@@ -63,8 +63,9 @@ class ConditionCheck:
         else:
             self._result = evaluate_condition(self.condition, objects, telling)
         if self._result.state is WaitState.WAITING and workloads and not self._pods:
-            return WaitState.WAITING, creation_rejection(self.kube, workloads[0]) or self._result.reason
-        return self._result.state, self._result.reason
+            rejection = creation_rejection(self.kube, workloads[0])
+            return WaitResult(WaitState.WAITING, rejection) if rejection else self._result
+        return self._result
 
     def _after_restarts(self) -> WaitResult:
         """Return WAITING while a pod that Forge restarted in place is not ready, and otherwise MET.

@@ -92,7 +92,8 @@ class WaitStep(WaitingStep):
             if condition.is_workload:
                 for ref in _own_stateful_sets(found, task):
                     unblocker.unblock(ref, task.kube, task.context.progress, task.deadline)
-            return seen.check(found)
+            result = seen.check(found)
+            return result.state, result.reason
 
         state, reason = poll(task, check, _MAX_INTERVAL_S)
         if state is WaitState.MET:

@@ -24,7 +24,9 @@ def status_row(unhealthy="", phase=Phase.RUNNING, kind="service", **observed):
     key = Key(kind, "a")
     health = Health.UNHEALTHY if unhealthy else Health.HEALTHY
     live = Observed(key, None, None, phase, **observed)
-    return SimpleNamespace(key=key, health=health, health_detail=unhealthy, live=live, workloads=())
+    return SimpleNamespace(
+        key=key, health=health, health_detail=unhealthy, is_not_listening=False, live=live, workloads=()
+    )
 
 
 @dataclass(frozen=True)

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from forge.api.observations import TimelineEvent
 from forge.fault_run.waits import Timing
 from forge.sweep.carryover import Layout
 from forge.sweep.estimate import estimated_s, replica_advice
@@ -30,7 +31,9 @@ def test_the_summary_begins_with_what_is_news():
         Row(on("proxy"), Outcome.DOWN, failed_share=1.0),
         Row(on("app-1"), Outcome.DOWN, failed_share=0.125),
         Row(on("cache"), Outcome.DOWN, failed_share=0.0),
-        with_remarks(Row(on("queue"), Outcome.BROKEN), ["service worker exited with 1 without a fault"]),
+        with_remarks(
+            Row(on("queue"), Outcome.BROKEN), [TimelineEvent(0, "note", "", exit="worker exited with 1")]
+        ),
     ]
     assert list(summary_lines(SweepResult(rows), 5)) == [
         "The lab never recovered from pause:queue.",

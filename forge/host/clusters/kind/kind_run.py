@@ -67,7 +67,8 @@ class KindRun(Frozen):
             env = kind_cli.environment(os.environ, self.engine, wanted.network)
             env["KUBECONFIG"] = str(access)
             patch_dns = partial(dns_probe.write_patch, self.engine, wanted.full_name, self.cancel)
-            hooks = {kind_cli.STARTS_KUBEADM: self.on_nodes_up, kind_cli.CONFIGURES_NODES: patch_dns}
+            hooks = {kind_cli.STARTS_KUBEADM: self.on_nodes_up}
+            hooks[kind_cli.CONFIGURES_NODES] = patch_dns
             on_line = kind_cli.progress_parser(self.progress, hooks)
             ended = command.run(argv, env, folder, on_line, self.cancel, keep=None)
             if ended.code is None:

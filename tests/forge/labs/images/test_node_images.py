@@ -150,7 +150,7 @@ def forge(docker, kind, tmp_path):
     forge("down")
     forge("cache", "clear")
     assert left_over(docker) == before
-    assert forge.data("cache", "list") == {"caches": []}
+    assert forge.data("cache", "list") == {"caches": [], "nodeImages": []}
 
 
 @pytest.mark.long

@@ -115,3 +115,10 @@ def test_a_pod_that_cannot_start_is_reported_as_the_cause() -> None:
     state, why = readiness(thing("Deployment", condition("Available", "False")), [pod])
     assert state is Readiness.FAILED
     assert "ImagePullBackOff" in why
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet", "Job", "APIService", "Pod"])
+def test_a_reason_for_a_line_that_has_the_objects_name_does_not_repeat_it(kind: str) -> None:
+    found = thing(kind, condition("Available", "False"), {"containers": []}, name="walnut", namespace="shop")
+    state, reason = readiness(found, with_name=False)
+    assert (state, bool(reason), "walnut" in reason) == (Readiness.WAITING, True, False)
