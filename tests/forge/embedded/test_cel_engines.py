@@ -57,3 +57,15 @@ def test_the_engine_is_required_only_where_it_has_wheels(monkeypatch, tmp_path, 
     system = {"python_version": python, "platform_machine": "x86_64", "sys_platform": "linux"}
     requirements = map(Requirement, metadata.get_all("Requires-Dist"))
     assert [r.name for r in requirements if "expr" in r.name and r.marker.evaluate(system)] == required
+
+
+@pytest.mark.parametrize(("text", "code"), [("A", 201), ("Ab", 201), ("bb", 422)])
+def test_a_substring_may_end_with_its_string(tmp_path, text, code):
+    rules = [{"rule": "self.lowerAscii() != '' && self.substring(0, 1) != 'b'"}]
+    schema = {"type": "object", "properties": {"text": {"type": "string", "x-kubernetes-validations": rules}}}
+    widget = {"apiVersion": "lab.test/v1", "kind": "Widget", "metadata": {"name": "w"}, "text": text}
+    api = InProcessApi(tmp_path / "store")
+    with closing(api.journal):
+        api.ask("POST", CRDS, definition("widgets", "Widget", schema))
+        api.settle()
+        assert api.ask("POST", WIDGETS, widget).code == (code if cel_engines.installed_engine() else 201)

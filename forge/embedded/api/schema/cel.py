@@ -46,12 +46,15 @@ class CelProgram(Frozen):
     tree: CelNode
 
     def evaluate(self, variables: Mapping[str, Any]) -> Any:
-        """Evaluate to a plain Python value. Raises CelError."""
+        """Evaluate to a plain Python value. Raises CelError or CelUnsupported."""
         try:
             value = self.program.eval(data=dict(variables))
         except RuntimeError as error:
             raise CelError(_go_message(str(error))) from None
         if value.type().name() == "ERROR":
+            # The engine also reports this for some ranges that end with the string, which are valid.
+            if "is greater than <string>.size()" in str(value.value()):
+                raise CelUnsupported("the engine cannot take this substring")
             raise CelError(_go_message(str(value.value())))
         return value.plain_value()
 

@@ -23,8 +23,12 @@ def pending(started: Mapping[str, float], pods: Sequence[Object], leases: Sequen
     """
     leaders = _leaders(started, leases)
     has_one_api_server = [_component(pod) for pod in pods].count("kube-apiserver") == 1
+    # A Lease stays if leader election is turned off later, so a ready pod ends the wait for it too.
+    probed = {
+        _component(pod) for pod in pods if is_ready_since(pod, started.get(pod["spec"].get("nodeName"), 0.0))
+    }
     for name, node in leaders.items():
-        if not node:
+        if not node and name not in probed:
             return f"{name} to take its lease"
     for pod in pods:
         node = pod["spec"].get("nodeName")

@@ -64,6 +64,7 @@ def unprobed(component, node="node", *, is_static=True):
 
 
 API, ETCD, SCHEDULER = map(unprobed, ("kube-apiserver", "etcd", "kube-scheduler"))
+PROBED = SCHEDULER | {"status": pod()["status"]}
 NO_LEADER = "kube-scheduler to take its lease"
 
 
@@ -73,6 +74,7 @@ NO_LEADER = "kube-scheduler to take its lease"
         pytest.param([API, ETCD, SCHEDULER], [led("kube-scheduler")], "", id="each is seen to work"),
         pytest.param([API, SCHEDULER], [led("kube-scheduler", BEFORE)], NO_LEADER, id="an old lease"),
         pytest.param([API, SCHEDULER], [led("kube-scheduler", holder="")], NO_LEADER, id="a released lease"),
+        pytest.param([API, PROBED], [led("kube-scheduler", holder="")], "", id="an abandoned lease"),
         pytest.param([API, SCHEDULER], [], POD, id="without leader election"),
         pytest.param([API, SCHEDULER], [led("kube-scheduler", holder="other_1")], POD, id="a standby"),
         pytest.param([API, unprobed("kube-apiserver", "other")], [], POD, id="two API servers"),
