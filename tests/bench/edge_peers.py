@@ -218,11 +218,11 @@ def build(compiled: bool) -> str:
 
 _BUILD = """
 import pathlib, platform, sys
-import edge.main
+import edge.serve
 files = [m.__file__ for name, m in sys.modules.items() if name.startswith("edge.") and m.__file__]
 made = [f for f in files if f.endswith((".so", ".pyd"))]
 how = f"{len(made)} of {len(files)} modules compiled" if made else f"none of {len(files)} modules compiled"
-print(f"Python {platform.python_version()}, {pathlib.Path(edge.main.__file__).parent}: {how}")
+print(f"Python {platform.python_version()}, {pathlib.Path(edge.serve.__file__).parent}: {how}")
 """
 
 
