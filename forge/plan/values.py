@@ -402,7 +402,7 @@ class Change(Frozen):
         return any(cause.reason is reason for cause in self.causes)
 
     def also(self, causes: Causes) -> Change:
-        """Return a copy with further causes, each of which is listed once."""
+        """Return this planned change with more reasons appended, leaving out duplicates."""
         return replace(self, causes=tuple(dict.fromkeys(self.causes + causes)))
 
     @property

@@ -290,7 +290,7 @@ class Fault(Frozen):
 
     @property
     def ending(self) -> Causes:
-        """The cause of the planned change that ends this fault."""
+        """The reason that a plan shows for restoring this fault, as in `undoes fault kill service/web`."""
         return because(Reason.ENDS_FAULT, self)
 
 

@@ -23,7 +23,7 @@ from forge.plan.resources import ClusterResource
 
 
 class KindRun(Frozen):
-    """The creation of one cluster's nodes by the kind command at the path `program`.
+    """Runs `kind create cluster` for one cluster. `program` is the path of the kind binary.
 
     `on_nodes_up` is called once the nodes can take images, while Kubernetes still starts.
     """

@@ -51,9 +51,9 @@ def _component(pod: Object) -> str:
 
 
 def _leaders(started: Mapping[str, float], leases: Sequence[Object]) -> dict[str, str]:
-    """Map the controller manager and the scheduler to the node on which each leads now, or to "".
+    """Return the node that holds each control-plane leader Lease, or "" if it is stale.
 
-    One without a Lease is left out, because its leader election is turned off.
+    A component without a Lease is left out, because its leader election is turned off.
     """
     leaders = {}
     for lease in leases:
