@@ -135,14 +135,17 @@ def loading_early(cluster: ClusterResource, context: ApplyContext) -> Iterator[C
     The block creates the cluster, and calls the yielded function once the nodes run. Each image's own action
     later waits for its load.
     """
-    waiting = _early_loads(cluster.name, context)
+    references = _early_loads(cluster.name, context)
+    begun: set[str] = set()
     are_nodes_up = Event()
 
     def begin_loads() -> None:
         if not are_nodes_up.is_set():
             return
-        for reference in [one for one in waiting if not context.is_pending(Key("image", one))]:
-            waiting.remove(reference)
+        for reference in references:
+            if reference in begun or context.is_pending(Key("image", reference)):
+                continue
+            begun.add(reference)
             context.images.begin_load(reference, cluster, context.cancel)
 
     with repeating(begin_loads, _POLL_S):
