@@ -33,7 +33,7 @@ from forge.notes import WarningNote
 from forge.plan.faults.records import Fault
 from forge.plan.readiness.crashes import ServiceRun, crashes, deaths, unexplained_exits
 from forge.plan.resources import ServiceTarget
-from forge.plan.values import Mark
+from forge.render import details
 from forge.state.activity import INJECTED, Activity, ActivityLog, describe
 from forge.state.lock import current_holder
 from forge.threads import in_background
@@ -313,7 +313,7 @@ class Timeline:
                         TimelineEvent(now, lane, text, now - self._inspected_at, f"{name} {how}")
                     )
                 for name in () if after_restarts else unexplained_exits(self._runs, runs):
-                    self.events.append(TimelineEvent(now, NOTE, f"service {name} {Mark.EXITED.value}"))
+                    self.events.append(TimelineEvent(now, NOTE, f"service {name} {details.EXITED}"))
             self._runs = runs
             self._inspected_at = now
 

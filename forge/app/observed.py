@@ -10,6 +10,7 @@ from dataclasses import field, replace
 from forge import catalog
 from forge.errors import ForgeError
 from forge.frozen import Frozen
+from forge.plan.details import NO_DETAIL, Detail, Mark, reported
 from forge.plan.faults import links
 from forge.plan.faults.records import Fault, TargetType
 from forge.plan.fingerprint import has_other_key, keyed
@@ -20,7 +21,7 @@ from forge.plan.readiness.lifetimes import with_exit_judged
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.runtimes import traits_of
 from forge.plan.services.volumes import is_named_volume, with_retention
-from forge.plan.values import Desired, Key, Mark, Observed, Owner, Phase, Recorded, RecordPhase
+from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK, in_background
 
@@ -158,9 +159,9 @@ def _with_build_checked(
     build, or a parent image has changed.
     """
     if record.phase is RecordPhase.CREATED and record.id not in ("", live.id):
-        return live.broken("its tag names an image that this lab did not build")
+        return live.broken(Detail(Mark.TAG_TAKEN))
     if lab.images.has_new_parent(image):
-        return live.broken("an image that it is built from has changed")
+        return live.broken(Detail(Mark.PARENT_CHANGED))
     return live
 
 
@@ -284,7 +285,7 @@ def _with_drift(live: Observed, desired: Desired, lab: resource_kind.LabAdapters
         and isinstance(kind, resource_kind.CheckedKind)
         and (drift := kind.find_drift(desired, lab))
     ):
-        return live.broken(drift)
+        return live.broken(reported(drift))
     return live
 
 
@@ -298,10 +299,10 @@ def _observe_links(
     seen = {}
     for record in records:
         live = from_record(live_state, record.key, record)
-        why = live.detail or drift.get(frozenset(links.ends_of(links.decode(record.settings))))
-        seen[record.key] = replace(
-            live, phase=Phase.BROKEN if why else Phase.PRESENT, detail=why or record.name
-        )
+        why = drift.get(frozenset(links.ends_of(links.decode(record.settings))))
+        if live.phase is Phase.PRESENT:
+            live = live.broken(reported(why)) if why else replace(live, detail=reported(record.name))
+        seen[record.key] = live
     return seen
 
 
@@ -325,24 +326,22 @@ def from_record(live_state: ObservedState, key: Key, record: Recorded, drift: st
     The resource is broken if its last apply did not finish, if it has expired or is pending, or if the
     record's fingerprint is empty, which marks drift. *drift* is its cause, if that is known.
     """
-    phase = Phase.PRESENT
-    detail, mark = "", Mark.NONE
+    detail = NO_DETAIL
     if record.phase is not RecordPhase.CREATED:
-        phase, detail = Phase.BROKEN, "its last apply did not finish"
+        detail = Detail(Mark.APPLY_UNFINISHED)
     elif record.expires_at is not None and record.expires_at <= live_state.now:
-        phase, detail = Phase.BROKEN, "it is due for renewal"
+        detail = Detail(Mark.RENEWAL_DUE)
     elif record.pending:
-        phase, detail, mark = Phase.BROKEN, Mark.PENDING.value, Mark.PENDING
+        detail = Detail(Mark.PENDING)
     elif not record.fingerprint:
-        phase, detail = Phase.BROKEN, drift or "it was modified outside Forge"
+        detail = reported(drift, otherwise=Mark.MODIFIED)
     return Observed(
         key,
         live_state.owner,
         record.fingerprint or None,
-        phase,
+        Phase.PRESENT if detail.mark is Mark.NONE else Phase.BROKEN,
         id=record.id,
         detail=detail,
-        mark=mark,
         needs_lab=record.has_undo,
     )
 

@@ -22,6 +22,7 @@ from forge.errors import ForgeError, LockHeld, UsageError
 from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import DeletionPolicy
+from forge.plan.details import Mark
 from forge.plan.faults.records import services_with_full_disks
 from forge.plan.interfaces.host import AS_SERVICE, CommandSettings, Host
 from forge.plan.interfaces.progress import Cancel
@@ -30,7 +31,7 @@ from forge.plan.readiness.lifetimes import with_exit_judged
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
 from forge.plan.shutdown import report_forced_end
-from forge.plan.values import Key, Mark, Observed, Phase, Plan, Recorded, RecordPhase
+from forge.plan.values import Key, Observed, Phase, Plan, Recorded, RecordPhase
 from forge.spec.lifetime import Lifetime
 
 

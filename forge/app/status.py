@@ -35,6 +35,7 @@ from forge.plan.resources import ForwardResource
 from forge.plan.restarts.planning import JobRepeats, RestartTrigger
 from forge.plan.values import Allocation, Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
+from forge.render.details import why_down
 from forge.state.lock import current_holder
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK, in_background, parallel_map
@@ -99,6 +100,7 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
             probes.get(key),
             state.owner,
             judged=desired_state is not None,
+            why_down=why_down(live[key], desired.get(key), state.resources.get(key)) if key in live else "",
         )
         for key in keys
     )

@@ -3,6 +3,7 @@
 from enum import Enum, auto
 
 from forge.frozen import Frozen
+from forge.plan.details import NO_DETAIL, Detail
 
 
 class Reason(Enum):
@@ -19,7 +20,7 @@ class Reason(Enum):
     REUSES_DATA = auto()
     CREATION_UNFINISHED = auto()
     REMOVAL_UNFINISHED = auto()
-    DRIFT = auto()  # the observer's description
+    DRIFT = auto()  # none: it has the observer's `detail`
     BASE_REPLACED = auto()  # the network or cluster that it depends on
     DEPENDENCY_CHANGES = auto()  # the dependency
     REPLACE_REQUESTED = auto()
@@ -80,6 +81,7 @@ class ChangeCause(Frozen):
 
     reason: Reason
     values: tuple[str, ...] = ()
+    detail: Detail = NO_DETAIL
 
 
 type Causes = tuple[ChangeCause, ...]

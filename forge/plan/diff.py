@@ -8,7 +8,8 @@ import posixpath
 from collections.abc import Iterable, Mapping, Sequence
 
 from forge.errors import NotOurs, UsageError
-from forge.plan.causes import Causes, Reason, because
+from forge.plan.causes import Causes, ChangeCause, Reason, because
+from forge.plan.details import Mark
 from forge.plan.images.build_inputs import changed_inputs_text
 from forge.plan.kinds import TRAITS
 from forge.plan.resources import ServiceResource
@@ -18,7 +19,6 @@ from forge.plan.values import (
     Change,
     Desired,
     Key,
-    Mark,
     Observed,
     Owner,
     Phase,
@@ -223,7 +223,9 @@ def _unowned(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
 
 
 def _drift(broken: Observed) -> Causes:
-    return because(Reason.DRIFT, broken.detail) if broken.detail else because(Reason.CREATION_UNFINISHED)
+    if broken.mark is Mark.NONE:
+        return because(Reason.CREATION_UNFINISHED)
+    return (ChangeCause(Reason.DRIFT, detail=broken.detail),)
 
 
 def _fix_verb(desired: Desired) -> Verb:

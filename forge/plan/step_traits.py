@@ -3,8 +3,9 @@
 For a resource that is not a step, each returns False.
 """
 
+from forge.plan.details import Mark
 from forge.plan.resources import StepResource
-from forge.plan.values import Desired, Mark, Observed, Phase
+from forge.plan.values import Desired, Observed, Phase
 from forge.spec.stacks import StepType
 
 

@@ -6,12 +6,13 @@ diff(desired, observed, recorded) -> Change                 order(changes) -> Ac
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from enum import Enum, StrEnum
+from enum import StrEnum
 from typing import cast
 
 from forge.frozen import Frozen
 from forge.plan.applied_fields import FieldEdit, Fields
 from forge.plan.causes import Causes, Reason
+from forge.plan.details import NO_DETAIL, Detail, Mark
 from forge.plan.kinds import NO_TRAITS, TRAITS, KindName, KindTraits
 from forge.plan.objects import UNDO, CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import LabResource, Resource
@@ -154,25 +155,6 @@ class Desired(Frozen):
     fields: Fields | None = field(default=None, compare=False)
 
 
-class Mark(Enum):
-    """A special state within a `Phase`, which rules act on. The value only describes it to the user."""
-
-    NONE = ""
-    PAUSED = "paused"
-    """A STOPPED service whose processes are frozen."""
-    UNREACHABLE = "its API is unreachable"
-    """A STOPPED cluster whose nodes run, but whose API server does not respond."""
-    EXITED = (
-        "exited with 0 after `up` left it running; in forge.yaml, give it `job: true` if its work is done, "
-        "or `job: false` if it must keep running"
-    )
-    """A COMPLETED service that may be a finished job, or a server that is down."""
-    REPEAT_FAILED = "succeeded earlier, and failed when it ran again"
-    """A FAILED run-once service. Only a whole `up`, or a command that names it, starts it again."""
-    PENDING = "an earlier run left it unfinished"
-    """A BROKEN step that is unchanged, but that an earlier run has marked to be run again."""
-
-
 class Phase(StrEnum):
     """A resource's observed lifecycle phase."""
 
@@ -201,7 +183,7 @@ class Observed(Frozen):
         started_at: Unix seconds.
         exit_code: The exit code of the last run.
         address: The resource's IP address on the lab network.
-        detail: A one-line explanation for the user. Rules read `phase` and `mark` instead.
+        detail: What the observer found beyond the phase.
         kept: True if the resource outlives `down`, as an `existing` cluster or a kept volume does.
         image_id: The image that a container was created from.
         volumes: Mount path -> engine volume.
@@ -232,7 +214,7 @@ class Observed(Frozen):
     restarts: int = 0
     exit_code: int | None = None
     address: str | None = None
-    detail: str = ""
+    detail: Detail = NO_DETAIL
     kept: bool = False
     image_id: str = ""
     volumes: Mapping[str, str] = field(default_factory=dict)
@@ -249,14 +231,16 @@ class Observed(Frozen):
     start_limit_s: float = field(default=0.0, compare=False)
     has_engine_restarted: bool = field(default=False, compare=False)
     moved_captures: Mapping[str, str] = field(default_factory=dict, repr=False)
-    mark: Mark = Mark.NONE
 
-    def marked(self, mark: Mark, why: str = "") -> Observed:
-        """Return a copy in a special state, with the detail that describes it."""
-        return replace(self, mark=mark, detail=f"{mark.value}: {why}" if why else mark.value)
+    @property
+    def mark(self) -> Mark:
+        return self.detail.mark
 
-    def broken(self, why: str) -> Observed:
-        return replace(self, phase=Phase.BROKEN, mark=Mark.NONE, detail=why)
+    def marked(self, mark: Mark) -> Observed:
+        return replace(self, detail=Detail(mark))
+
+    def broken(self, why: Detail) -> Observed:
+        return replace(self, phase=Phase.BROKEN, detail=why)
 
     @property
     def is_active(self) -> bool:

@@ -4,7 +4,8 @@ from collections.abc import Collection
 from typing import Final
 
 from forge.plan.causes import Reason
-from forge.plan.values import Change, Mark
+from forge.plan.values import Change
+from forge.render import details
 
 _WORDS: Final = {
     Reason.NOT_FOUND: "not found",
@@ -15,7 +16,7 @@ _WORDS: Final = {
     Reason.REUSES_DATA: "reuses its data",
     Reason.CREATION_UNFINISHED: "its creation did not finish",
     Reason.REMOVAL_UNFINISHED: "its removal was interrupted",
-    Reason.DRIFT: "{0}",
+    Reason.DRIFT: "{detail}",
     Reason.BASE_REPLACED: "{0} is replaced",
     Reason.DEPENDENCY_CHANGES: "depends on {0}",
     Reason.REPLACE_REQUESTED: "requested with --replace",
@@ -24,7 +25,7 @@ _WORDS: Final = {
     Reason.BUILD_UNFINISHED: "its last build did not finish",
     Reason.INPUTS_CHANGED: "{0}",
     Reason.STOPPED: "it is stopped",
-    Reason.UNREACHABLE: Mark.UNREACHABLE.value,
+    Reason.UNREACHABLE: details.UNREACHABLE,
     Reason.LAB_RESTARTS: "the lab is being restarted",
     Reason.FAILED: "it exited with {0}",
     Reason.KEEPS_EXITING: "it keeps exiting",
@@ -46,8 +47,8 @@ _WORDS: Final = {
     Reason.PRESENT: "present",
     Reason.RUNNING: "running",
     Reason.COMPLETED: "completed",
-    Reason.EXITED: Mark.EXITED.value,
-    Reason.REPEAT_FAILED: Mark.REPEAT_FAILED.value,
+    Reason.EXITED: details.EXITED,
+    Reason.REPEAT_FAILED: details.REPEAT_FAILED,
     Reason.NO_AUTO_START: "does not start by itself (autoStart: false)",
     Reason.ONLY_DOWN_DELETES: "only `down` deletes volumes",
     Reason.DATA_STAYS: "its data stays in {0}",
@@ -65,4 +66,7 @@ _WORDS: Final = {
 def cause_text(change: Change, without: Collection[Reason] = ()) -> str:
     """Return a change's causes as one line, except for the reasons in *without*."""
     shown = [cause for cause in change.causes if cause.reason not in without]
-    return "; ".join(_WORDS[cause.reason].format(*cause.values) for cause in shown)
+    return "; ".join(
+        _WORDS[cause.reason].format(*cause.values, detail=details.detail_text(cause.detail))
+        for cause in shown
+    )

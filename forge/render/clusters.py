@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from forge.plan.reports.clusters import ClusterSummary
+from forge.render.details import detail_text
 from forge.render.status import table
 from forge.render.style import Style
 
@@ -13,8 +14,12 @@ def clusters_lines(lines: Sequence[ClusterSummary], style: Style) -> tuple[str, 
         return ("This lab has no clusters.",)
     rows = [(line.name, _state(line), line.full_name, line.server or "-", line.pool or "-") for line in lines]
     heads = ("CLUSTER", "STATE", "NAME", "API", "POOL")
-    details = [f"! {line.name}: {line.live.detail}" for line in lines if line.live and line.live.detail]
+    details = [f"! {line.name}: {_detail(line)}" for line in lines if _detail(line)]
     return (*table([heads, *rows], style), *details)
+
+
+def _detail(line: ClusterSummary) -> str:
+    return detail_text(line.live.detail) if line.live else ""
 
 
 def _state(line: ClusterSummary) -> str:
@@ -28,7 +33,7 @@ def clusters_json(lines: Sequence[ClusterSummary]) -> dict[str, Any]:
                 "name": line.name,
                 "fullName": line.full_name,
                 "state": _state(line),
-                "detail": line.live.detail if line.live else "",
+                "detail": _detail(line),
                 "id": line.live.id if line.live else "",
                 "context": line.context,
                 "server": line.server,

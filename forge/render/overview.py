@@ -9,13 +9,15 @@ from dataclasses import replace
 
 from forge.frozen import Frozen
 from forge.plan.clusters.kind_config import published_ports
+from forge.plan.details import Mark
 from forge.plan.faults.node_faults import node_faults
 from forge.plan.faults.records import Fault, FaultMode, FaultTarget, TargetType
 from forge.plan.network.balanced_services import BalancedService
 from forge.plan.readiness.states import Cause, State
 from forge.plan.reports.status import NOT_CREATED, Health, LabStatus, ResourceStatus, WorkloadStatus
 from forge.plan.resources import ClusterResource, Driver, ServiceResource
-from forge.plan.values import Mark, Phase
+from forge.plan.values import Phase
+from forge.render import details
 from forge.render.status import note_lines, problems_of, table
 from forge.render.style import Style
 
@@ -195,7 +197,7 @@ def _state(resource: ResourceStatus) -> str:
     if live.phase is Phase.PRESENT or resource.key.traits.in_sequence:
         return "out of date"
     if live.mark is Mark.PAUSED:
-        return Mark.PAUSED.value
+        return details.PAUSED
     return "restarting" if live.phase is Phase.STARTING else live.phase.value
 
 

@@ -4,8 +4,10 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
+from forge.plan.details import Mark
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus
-from forge.plan.values import Mark, Observed, Phase
+from forge.plan.values import Observed, Phase
+from forge.render import details
 from forge.render.faults import ending, fault_json
 from forge.render.style import Style, seconds
 
@@ -31,7 +33,7 @@ def live_json(live: Observed | None) -> dict[str, Any] | None:
         "startedAt": live.started_at,
         "restarts": live.restarts,
         "exitCode": live.exit_code,
-        "detail": live.detail,
+        "detail": details.detail_text(live.detail),
     }
 
 
@@ -95,7 +97,7 @@ def note_lines(status: LabStatus, problems: Sequence[str], now: float, style: St
     ]
     for row in status.rows:
         if row.ok and row.live is not None and row.live.mark is Mark.EXITED:
-            drift.append(f"{style.paint('?', 'yellow')} {row.key}: {Mark.EXITED.value}")
+            drift.append(f"{style.paint('?', 'yellow')} {row.key}: {details.EXITED}")
     for name, why in status.lapsed:
         drift.append(f"{style.paint('!', 'red')} {name}: the fault has lost its effect, because {why}")
     if status.attached_to and not status.rows:

@@ -12,6 +12,7 @@ from typing import Final
 from forge.durations import seconds
 from forge.errors import ForgeError, OperationFailed, ToolMissing, UsageError
 from forge.plan.causes import Reason
+from forge.plan.details import Mark
 from forge.plan.interfaces.resource_kind import (
     ApplyContext,
     ApplyIntent,
@@ -22,7 +23,7 @@ from forge.plan.interfaces.resource_kind import (
 from forge.plan.objects import CommandEdit
 from forge.plan.resources import Driver, StepResource
 from forge.plan.step_traits import has_passed, runs_a_command
-from forge.plan.values import Change, Desired, Key, Mark, Observed, Phase, Recorded, Verb
+from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import is_skipped
 from forge.spec.stacks import ForEachStep, Step

@@ -13,8 +13,9 @@ from forge.app.systems import system_of
 from forge.errors import Unhealthy
 from forge.notes import WarningNote
 from forge.plan.attachment import Attachment
+from forge.plan.details import Mark
 from forge.plan.readiness.crashes import repeats_after_success
-from forge.plan.values import Mark, Phase
+from forge.plan.values import Phase
 from forge.render.status import problems_of
 
 _ENDED = (Phase.FAILED, Phase.STOPPED, Phase.BROKEN)

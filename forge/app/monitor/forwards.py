@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from forge.app.status import probe_forwards
 from forge.frozen import Frozen
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.reports.status import why_down
 from forge.plan.values import Desired, Key, Observed, Phase
+from forge.render.details import why_down
 from forge.state.model import State
 
 

@@ -13,10 +13,12 @@ from forge.app.monitor.polled_value import Result
 from forge.app.monitor.services import NOT_CHECKED, LiveService
 from forge.app.monitor.views import Item, ItemHealth, Run
 from forge.frozen import Frozen
+from forge.plan.details import Mark
 from forge.plan.faults.records import POD, FaultMode, FaultTarget, TargetType
 from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.objects import ObjectRef
-from forge.plan.values import Key, Mark, Phase, Recorded, RecordPhase
+from forge.plan.values import Key, Phase, Recorded, RecordPhase
+from forge.render import details
 from forge.spec.model import EnvironmentSpec
 from forge.stack.pods.pod_containers import SYSTEM_NAMESPACES
 from forge.state.model import State
@@ -288,7 +290,7 @@ def _service(found: LabObservations, key: Key) -> Verdict:
         return (
             ItemHealth.FAILING if service.why_down else ItemHealth.UNKNOWN,
             "exited with 0",
-            Mark.EXITED.value,
+            details.EXITED,
         )
     if not service.why_down:
         return (
@@ -298,6 +300,12 @@ def _service(found: LabObservations, key: Key) -> Verdict:
         )
     summaries = {Phase.STARTING: "restarting", Phase.FAILED: f"exited with {live.exit_code}"}
     # For a plain failure, the summary already has the exit code, and the engine's own words may add more.
-    is_plain_failure = live.phase is Phase.FAILED and live.mark is Mark.NONE and bool(live.exit_code)
+    is_plain_failure = (
+        live.phase is Phase.FAILED and live.mark is not Mark.REPEAT_FAILED and bool(live.exit_code)
+    )
     summary = summaries.get(live.phase, live.phase.value)
-    return ItemHealth.FAILING, summary, live.detail if is_plain_failure else service.why_down
+    return (
+        ItemHealth.FAILING,
+        summary,
+        details.detail_text(live.detail) if is_plain_failure else service.why_down,
+    )

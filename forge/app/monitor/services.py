@@ -15,10 +15,10 @@ from forge.frozen import Frozen
 from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.host import Host, LogLine
 from forge.plan.readiness.lifetimes import with_exit_judged
-from forge.plan.reports.status import why_down
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
+from forge.render.details import why_down
 from forge.state.model import State
 from forge.threads import parallel_map
 

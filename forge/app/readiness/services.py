@@ -29,6 +29,7 @@ from forge.plan.reports.status import HealthReport
 from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
 from forge.plan.values import Condition, Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
+from forge.render.details import detail_text
 from forge.spec.lifetime import Lifetime
 from forge.spec.redaction.private_keys import SEARCHED_LINES, last_lines
 from forge.threads import in_background
@@ -241,7 +242,8 @@ def _state_of(live: Observed, host: Host) -> ContainerState:
     a busy machine. If the user has set FORGE_MIN_UPTIME, that wait is given as 0, so that their value applies
     as it is.
     """
-    return replace(service_state(live), cpu_wait_s=0.0 if is_uptime_configured() else host.cpu_wait_s(live))
+    state = service_state(live, detail_text(live.detail))
+    return replace(state, cpu_wait_s=0.0 if is_uptime_configured() else host.cpu_wait_s(live))
 
 
 def service_health(host: Host, desired: Desired | None, live: Observed, look: Look) -> HealthReport:

@@ -11,6 +11,7 @@ from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.restart_steps import restart_steps
 from forge.errors import UsageError
 from forge.plan.causes import Reason, because
+from forge.plan.details import NO_DETAIL, Detail, Mark, detail_of
 from forge.plan.diff import diff
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.restarts.planning import RestartTrigger
@@ -40,7 +41,7 @@ def plan_changes(
             replace.
     """
     replaced = _requested_replacements(replacements, desired, observed)
-    causes = dict.fromkeys(replaced, "")
+    causes = dict.fromkeys(replaced, NO_DETAIL)
     clusters = _Clusters(live, desired, observed)
     examined: set[Key] = set()
     forced: set[Key] = set()
@@ -62,7 +63,7 @@ def plan_changes(
             for other in clusters.affected_by(key):
                 forced.add(other)
                 if other not in running:
-                    causes.setdefault(other, f"overlaps with {key}")
+                    causes.setdefault(other, detail_of(Mark.OVERLAPS, key))
 
     final = []
     for change in changes:
@@ -134,7 +135,7 @@ class _Clusters:
         return StepOverlaps(view, steps_of(cluster, self._desired), self._live.recorded, self._desired)
 
 
-def _as_broken(observed: Mapping[Key, Observed], causes: Mapping[Key, str]) -> dict[Key, Observed]:
+def _as_broken(observed: Mapping[Key, Observed], causes: Mapping[Key, Detail]) -> dict[Key, Observed]:
     """Return the observations with the resources in *causes* marked broken, so that the diff redoes them."""
     result = dict(observed)
     for key in causes.keys() & observed.keys():

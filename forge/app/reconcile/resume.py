@@ -3,9 +3,10 @@
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
+from forge.plan.details import Mark
 from forge.plan.diff import diff
 from forge.plan.resources import StepResource
-from forge.plan.values import Desired, Key, Mark, Need, Observed, Owner, Phase, Recorded, Verb
+from forge.plan.values import Desired, Key, Need, Observed, Owner, Phase, Recorded, Verb
 
 
 def with_resumed(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded]) -> dict[Key, Desired]:

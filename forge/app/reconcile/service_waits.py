@@ -14,12 +14,14 @@ from forge.app.reconcile.repeats import RepeatTarget
 from forge.app.restarts.applied_scripts import AppliedScripts
 from forge.errors import ForgeError
 from forge.notes import WarningNote
+from forge.plan.details import Mark
 from forge.plan.network.listeners import port_warnings, working_ports
 from forge.plan.readiness.lifetimes import IF_ONCE, left_out
 from forge.plan.readiness.patience import PATIENCE_S, SHORT_PATIENCE_S, Expectation
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Condition, Desired, Key, Mark, Need, Observed, Phase, Recorded, Verb
+from forge.plan.values import Condition, Desired, Key, Need, Observed, Phase, Recorded, Verb
+from forge.render import details
 from forge.render.edited_code import reset_warning
 from forge.spec.lifetime import Lifetime
 from forge.threads import parallel_map
@@ -148,7 +150,7 @@ class ServiceWaits:
                 continue
             before = self._prepared.observed.get(key)
             if before is not None and before.mark is Mark.EXITED and not self._has_started(key):
-                not_ready[str(key)] = Mark.EXITED.value
+                not_ready[str(key)] = details.EXITED
             if not self._prepared.partial:
                 self._host.offer_ports(key)
             listeners = self._host.listeners(key) if key not in self._faulted else None
@@ -262,7 +264,7 @@ class ServiceWaits:
         if key in self._prepared.repeats and has_failed and not has_listened:
             note(
                 WarningNote(
-                    f"{key} {Mark.REPEAT_FAILED.value}; see `praxis-forge service logs {key.name}`; {IF_ONCE}"
+                    f"{key} {details.REPEAT_FAILED}; see `praxis-forge service logs {key.name}`; {IF_ONCE}"
                 )
             )
             return replace(record, left_as=earlier.left_as, is_repeat=True)

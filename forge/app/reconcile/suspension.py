@@ -16,8 +16,9 @@ from forge.app.reconcile.desired import RuntimeFactories, load_desired_state
 from forge.errors import ForgeError
 from forge.frozen import Frozen
 from forge.notes import WarningNote
+from forge.plan.details import Mark
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.values import Condition, Key, Mark, Phase
+from forge.plan.values import Condition, Key, Phase
 from forge.state.model import Suspension
 from forge.threads import all_at_once, meanwhile
 

@@ -26,9 +26,10 @@ from forge.app.restarts.service_code import (
 from forge.errors import ForgeError
 from forge.host.baselines import Baseline, Baselines
 from forge.host.file_lists import Scope, changed_at
+from forge.plan.details import Mark
 from forge.plan.restarts.source_files import is_numbered
 from forge.plan.services.volumes import image_volume_key
-from forge.plan.values import Change, Key, Mark, Observed, Phase, Verb
+from forge.plan.values import Change, Key, Observed, Phase, Verb
 from forge.spec.lifetime import Lifetime
 from forge.spec.services import Service
 

@@ -25,12 +25,13 @@ from forge.app.restarts.service_code import (
 )
 from forge.host.baselines import Baselines, Run
 from forge.host.file_lists import Scope, changed_at
+from forge.plan.details import Mark
 from forge.plan.readiness.lifetimes import has_succeeded
 from forge.plan.resources import BuildRecipe
 from forge.plan.restarts.command_files import FileRole, command_files, is_named_in
 from forge.plan.restarts.planning import JobRepeats
 from forge.plan.restarts.source_files import is_migration, is_worth_reading, may_be_code
-from forge.plan.values import Desired, Key, Mark, Observed, Phase
+from forge.plan.values import Desired, Key, Observed, Phase
 from forge.spec.lifetime import Lifetime
 from forge.spec.model import EnvironmentSpec
 from forge.spec.services import Service

@@ -35,10 +35,11 @@ from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube import kubeconfig
 from forge.notes import WarningNote
+from forge.plan.details import Detail, Mark, detail_of, reported
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.network.allocate import BlockLayout, block_layout
 from forge.plan.resources import ClusterResource
-from forge.plan.values import Key, Mark, Observed, Owner, Phase
+from forge.plan.values import Key, Observed, Owner, Phase
 from forge.threads import parallel_map
 
 PORT = 6443
@@ -333,17 +334,17 @@ def _observe_one(target: ClusterTarget, status: ProcessStatus | None) -> Observe
     if metadata is None:
         raise ValueError(f"no metadata for {target.key}")
     if not metadata.made:
-        return target.as_broken(metadata.owner, "its creation did not finish")
+        return target.as_broken(metadata.owner, Detail(Mark.CREATION_UNFINISHED))
     if status is None:
-        return target.as_stopped(metadata.owner, "its daemon is gone")
+        return target.as_stopped(metadata.owner, Detail(Mark.DAEMON_GONE))
     if status.phase not in (ProcessPhase.RUNNING, ProcessPhase.STARTING):
-        return target.as_stopped(metadata.owner, status.detail or "its daemon is stopped")
+        return target.as_stopped(metadata.owner, reported(status.detail, otherwise=Mark.DAEMON_STOPPED))
     try:
         found = _read_marker(ClusterApi(kubeconfig.read(target.folder.kubeconfig)), status)
     except (ApiUnreachable, WrongCluster, kubeconfig.InvalidKubeconfig) as error:
-        return target.as_stopped(metadata.owner, "").marked(Mark.UNREACHABLE, str(error))
+        return target.as_stopped(metadata.owner, detail_of(Mark.UNREACHABLE, error))
     if found is None:
-        detail = "its ConfigMap forge-owner is missing"
+        detail = Detail(Mark.OWNER_MARKER_MISSING)
         return replace(target.observation(metadata.owner, Phase.RUNNING, detail), pid=status.pid)
     return Observed(
         target.key,

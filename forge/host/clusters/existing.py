@@ -17,6 +17,7 @@ from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube import kubeconfig
 from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
+from forge.plan.details import Detail, Mark, detail_of, reported
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.resources import ClusterResource
 from forge.plan.values import Key, Observed, Owner, Phase
@@ -44,14 +45,16 @@ class ExistingClusters:
         try:
             now = _read_context(metadata.context, metadata.source)
             if not metadata.made or now != kubeconfig.read(target.folder.kubeconfig):
-                return _as_external(target.as_stopped(metadata.owner, f"context {now.context!r} has changed"))
+                return _as_external(
+                    target.as_stopped(metadata.owner, detail_of(Mark.CONTEXT_CHANGED, now.context))
+                )
             identity = self._identify(access_of(target.folder, now, now.server, metadata.id))
         except InvalidKubeconfig as error:
-            return _as_external(target.as_stopped(metadata.owner, str(error)))
+            return _as_external(target.as_stopped(metadata.owner, reported(str(error))))
         except ForgeError as error:
             return _as_external(target.as_stopped(metadata.owner, _describe_failure(error)))
         if identity != metadata.id:
-            why = f"context {now.context!r} now points to a different cluster"
+            why = detail_of(Mark.CONTEXT_REPOINTED, now.context)
             return _as_external(target.as_broken(metadata.owner, why))
         return _as_external(target.observation(metadata.owner, Phase.RUNNING, identity=identity))
 
@@ -140,10 +143,10 @@ def access_of(
     )
 
 
-def _describe_failure(error: ForgeError) -> str:
+def _describe_failure(error: ForgeError) -> Detail:
     if error.code in ("FG0741", "FG0751", "FG0753"):
-        return f"{error.what}: {error.why}"
-    return f"its API is unreachable: {error.why or error.what}"
+        return reported(f"{error.what}: {error.why}")
+    return detail_of(Mark.UNREACHABLE, error.why or error.what)
 
 
 def _as_external(found: Observed) -> Observed:

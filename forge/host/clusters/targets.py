@@ -11,6 +11,7 @@ from forge.errors import NotOurs
 from forge.frozen import Frozen
 from forge.host.clusters import state_files
 from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
+from forge.plan.details import NO_DETAIL, Detail
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded
 
@@ -34,7 +35,7 @@ class ClusterTarget(Frozen):
         return self.metadata is not None and self.metadata.made and self.metadata.full_name == self.full_name
 
     def observation(
-        self, owner: Owner | None, phase: Phase, detail: str = "", identity: str = ""
+        self, owner: Owner | None, phase: Phase, detail: Detail = NO_DETAIL, identity: str = ""
     ) -> Observed:
         metadata = self.metadata
         known = metadata if metadata is not None and owner == metadata.owner else None
@@ -48,11 +49,11 @@ class ClusterTarget(Frozen):
             needs_lab=known is not None and known.is_late,
         )
 
-    def as_broken(self, owner: Owner | None, detail: str) -> Observed:
+    def as_broken(self, owner: Owner | None, detail: Detail) -> Observed:
         """Return an observation of the cluster as BROKEN, which makes `up` replace it."""
         return self.observation(owner, Phase.BROKEN, detail)
 
-    def as_stopped(self, owner: Owner | None, detail: str) -> Observed:
+    def as_stopped(self, owner: Owner | None, detail: Detail) -> Observed:
         """Report an unreachable cluster as STOPPED, or as BROKEN if it was never fully created."""
         if not self.was_created:
             return self.as_broken(owner, detail)

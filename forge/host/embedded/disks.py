@@ -14,6 +14,7 @@ from typing import Final
 from forge.embedded.process.surroundings import nested_mounts
 from forge.errors import OperationFailed
 from forge.host.disks import extents, loop
+from forge.plan.details import Detail, Mark
 from forge.plan.values import Key, Observed, Owner, Phase
 
 _CAP_SYS_ADMIN: Final = 21
@@ -41,7 +42,9 @@ class EmbeddedDisks:
             size = _image(folder).stat().st_size
             if loop.is_usable(folder):
                 return Observed(key, owner, None, Phase.PRESENT, id=name, size=size)
-            return Observed(key, owner, None, Phase.BROKEN, id=name, size=size, detail="it is not mounted")
+            return Observed(
+                key, owner, None, Phase.BROKEN, id=name, size=size, detail=Detail(Mark.NOT_MOUNTED)
+            )
         if folder.is_dir():
             return Observed(key, owner, None, Phase.PRESENT, id=name, size=None if self.why_no_size() else 0)
         return None

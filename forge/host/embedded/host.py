@@ -42,6 +42,7 @@ from forge.host.embedded.listeners import (
     last_listeners,
 )
 from forge.host.system import cpu_waits, host_network, probe
+from forge.plan.details import Mark
 from forge.plan.interfaces.host import (
     AS_SERVICE,
     LINES_LOST,
@@ -54,7 +55,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.network.listeners import Listener
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ProbeType, ServiceResource
 from forge.plan.services.one_offs import KIND as ONE_OFF
-from forge.plan.values import Key, Mark, Observed, Owner, Phase
+from forge.plan.values import Key, Observed, Owner, Phase
 from forge.probes.exemption import mark_as_lab
 from forge.probes.result import ProbeResult
 

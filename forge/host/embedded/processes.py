@@ -15,6 +15,7 @@ from forge.embedded.process.spec import (
 )
 from forge.errors import OperationFailed, UsageError
 from forge.frozen import Frozen
+from forge.plan.details import reported
 from forge.plan.network.no_proxy import exemptions
 from forge.plan.resources import NetworkMode, PortBinding, ServiceResource
 from forge.plan.values import EndedRun, Key, Observed, Owner, Phase
@@ -139,7 +140,7 @@ def observe_service(status: ProcessStatus) -> Observed:
         restarts=status.restarts,
         exit_code=status.exit_code,
         address=status.address,
-        detail=status.detail or ports,
+        detail=reported(status.detail or ports),
         ended_runs=tuple(EndedRun(*run) for run in status.ended_runs),
     )
 

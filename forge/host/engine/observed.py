@@ -16,7 +16,8 @@ from dataclasses import replace
 
 from forge.host.engine.labels import RESTART_POLICY, SPEC_HASH, key_of, owner_of
 from forge.host.engine.models import ContainerExit, ContainerInfo, NetworkInfo
-from forge.plan.values import EndedRun, Key, Mark, Observed, Owner, Phase
+from forge.plan.details import NO_DETAIL, Detail, Mark, detail_of, reported
+from forge.plan.values import EndedRun, Key, Observed, Owner, Phase
 
 _DEFAULT_BRIDGE = "bridge"
 """Docker's default network. Docker creates it again at every start, and attaches containers to it by name."""
@@ -55,7 +56,6 @@ def observe_service(
         exit_code=container.state.exit_code if has_exited and last_exit is None else last_exit,
         address=container.address,
         detail=detail,
-        mark=Mark.PAUSED if container.status == "paused" else Mark.NONE,
         image_id=container.image_id,
         volumes=container.volumes,
         tmpfs=container.tmpfs,
@@ -127,27 +127,27 @@ def match_keys[T: (ContainerInfo, NetworkInfo)](
     return {key: item for key, (_, item) in best.items()}
 
 
-def _phase(container: ContainerInfo, networks: Collection[NetworkInfo] | None) -> tuple[Phase, str]:
+def _phase(container: ContainerInfo, networks: Collection[NetworkInfo] | None) -> tuple[Phase, Detail]:
     match container.status:
         case "running":
-            return Phase.RUNNING, ""
+            return Phase.RUNNING, NO_DETAIL
         case "paused":
-            return Phase.STOPPED, Mark.PAUSED.value
+            return Phase.STOPPED, Detail(Mark.PAUSED)
         case "restarting":
-            return Phase.STARTING, "waiting to restart"
+            return Phase.STARTING, Detail(Mark.RESTARTING)
         case "exited":
             return _exited_phase(container, networks)
         case "created":
-            return Phase.BROKEN, "created but never started"
+            return Phase.BROKEN, Detail(Mark.NEVER_STARTED)
         case other:
-            return Phase.BROKEN, f"container status is {other}"
+            return Phase.BROKEN, detail_of(Mark.OTHER_STATUS, other)
 
 
-def _exited_phase(container: ContainerInfo, networks: Collection[NetworkInfo] | None) -> tuple[Phase, str]:
+def _exited_phase(container: ContainerInfo, networks: Collection[NetworkInfo] | None) -> tuple[Phase, Detail]:
     state = container.state
-    detail = "killed, out of memory" if state.oom_killed else state.error or ""
+    detail = Detail(Mark.OUT_OF_MEMORY) if state.oom_killed else reported(state.error or "")
     if networks is not None and _lost_network(container, networks):
-        return Phase.BROKEN, "its network is gone"
+        return Phase.BROKEN, Detail(Mark.NETWORK_GONE)
     if is_marked_stopped(container):
         return Phase.STOPPED, detail
     return (Phase.FAILED if state.exit_code else Phase.COMPLETED), detail

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from forge.frozen import Frozen
 from forge.host.keystore.records import AuthorityRecord, LeafRecord, RecordIndex, SecretRecord
+from forge.plan.details import reported
 from forge.plan.values import Key, Observed, Owner, Phase
 
 SECRETS = "secrets"
@@ -64,5 +65,5 @@ def observation(owner: Owner, key: Key, fingerprint: str | None, identity: str, 
     *detail* describes what is wrong with the resource's files.
     """
     return Observed(
-        key, owner, fingerprint, Phase.BROKEN if detail else Phase.PRESENT, identity, detail=detail
+        key, owner, fingerprint, Phase.BROKEN if detail else Phase.PRESENT, identity, detail=reported(detail)
     )

@@ -3,8 +3,9 @@
 from collections.abc import Mapping
 
 from forge.frozen import Frozen
+from forge.plan.details import Mark
 from forge.plan.readiness.states import Program, judge, service_state
-from forge.plan.values import Mark, Observed, Phase
+from forge.plan.values import Observed, Phase
 
 
 class ServiceRun(Frozen):

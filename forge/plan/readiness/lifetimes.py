@@ -14,8 +14,9 @@ from dataclasses import replace
 
 from forge.notes import WarningNote
 from forge.plan.data_safety.losses import list_files
+from forge.plan.details import Mark
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Desired, Key, Mark, Observed, Phase, Recorded, RecordPhase, Verb
+from forge.plan.values import Desired, Key, Observed, Phase, Recorded, RecordPhase, Verb
 from forge.spec.lifetime import Lifetime
 
 IF_ONCE = "if it must run only once, as `createdb` must, give it `job: true` in forge.yaml"

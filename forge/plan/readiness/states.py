@@ -283,11 +283,14 @@ def _judge_running(container: ContainerState, uptime_s: float, min_uptime_s: flo
     return Cause.NONE, ""
 
 
-def service_state(live: Observed) -> ContainerState:
-    """Convert an observed service into input for `judge`. Call `with_exit_judged` on it first."""
+def service_state(live: Observed, detail: str = "") -> ContainerState:
+    """Convert an observed service into input for `judge`. Call `with_exit_judged` on it first.
+
+    *detail* is the text of `live.detail`. Only the wording of the verdict depends on it.
+    """
     return ContainerState(
         live.phase,
-        detail=live.detail,
+        detail=detail,
         started_at=live.started_at or 0.0,
         restarts=live.restarts,
         exit_code=live.exit_code,

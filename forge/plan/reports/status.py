@@ -7,14 +7,15 @@ from enum import StrEnum
 from forge.errors import ForgeError
 from forge.frozen import Frozen
 from forge.plan.captures import describe_moves
+from forge.plan.details import Mark
 from forge.plan.faults.records import Fault
 from forge.plan.images.build_inputs import changed_inputs_text
 from forge.plan.network.balanced_services import BalancedService
 from forge.plan.objects import ObjectRef
-from forge.plan.readiness.lifetimes import IF_A_JOB, IF_ONCE, starts_again
-from forge.plan.readiness.states import Cause, Program, Verdict, are_judged, judge, service_state
+from forge.plan.readiness.lifetimes import starts_again
+from forge.plan.readiness.states import Cause, Verdict, are_judged
 from forge.plan.resources import StepResource
-from forge.plan.values import Desired, Key, Mark, Observed, Owner, Phase, Recorded, RecordPhase
+from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.probes.result import ProbeResult
 from forge.spec.lifetime import Lifetime
 
@@ -168,18 +169,20 @@ def resource_status(
     owner: Owner | None = None,
     *,
     judged: bool = True,
+    why_down: str = "",
 ) -> ResourceStatus:
     """Build a resource's status.
 
     Args:
         owner: The lab's name and id, or None before the first `up`, when nothing counts as drift.
         judged: Whether forge.yaml loaded, so that a missing `desired` means the resource was removed from it.
+        why_down: The message for a resource that `is_down`.
     """
     health, detail = Health.NONE, ""
     report = report or HealthReport()
     if (probe := report.probe) is not None:
         health, detail = (Health.HEALTHY if probe.ok else Health.UNHEALTHY), probe.detail
-    drift = _drift(desired, recorded, live, owner, judged=judged) if owner is not None else ()
+    drift = _drift(desired, recorded, live, owner, why_down, judged=judged) if owner is not None else ()
     return ResourceStatus(
         key,
         desired,
@@ -220,7 +223,13 @@ def with_unfinished_run(
 
 
 def _drift(
-    desired: Desired | None, recorded: Recorded | None, live: Observed | None, owner: Owner, *, judged: bool
+    desired: Desired | None,
+    recorded: Recorded | None,
+    live: Observed | None,
+    owner: Owner,
+    why_down: str,
+    *,
+    judged: bool,
 ) -> tuple[str, ...]:
     """Describe each difference between desired, recorded and live state."""
     found: list[str] = []
@@ -246,25 +255,18 @@ def _drift(
         found.append(changed_inputs_text(live))
     if live is not None and recorded is not None:
         found += describe_moves(recorded, live.moved_captures)
-    if live is not None and (why := why_down(live, desired, recorded)):
-        found.append(why)
+    if live is not None and is_down(live, desired, recorded):
+        found.append(why_down)
     return tuple(found)
 
 
-def why_down(live: Observed, desired: Desired | None, recorded: Recorded | None) -> str:
-    """Say why a resource does not run although it should, or return ""."""
+def is_down(live: Observed, desired: Desired | None, recorded: Recorded | None) -> bool:
+    """Return True if a resource does not run although it should."""
     if live.phase is Phase.STOPPED:
-        if recorded and recorded.stopped:
-            return ""
-        return live.detail if live.mark is Mark.UNREACHABLE else "stopped outside Forge"
-    if live.mark is Mark.EXITED and desired is not None and starts_again(desired):
-        return Mark.EXITED.value
-    if live.phase not in (Phase.FAILED, Phase.BROKEN, Phase.STARTING):
-        return ""
-    reason = judge(Program([service_state(live)])).reason
+        return not (recorded and recorded.stopped)
+    if live.mark is Mark.EXITED:
+        return desired is not None and starts_again(desired)
     if live.mark is Mark.REPEAT_FAILED:
-        is_declared_job = desired is not None and desired.lifetime is Lifetime.JOB
-        return "" if is_declared_job else f"{reason} when it ran again; {IF_ONCE}"
-    if live.exit_code == 0 and desired is not None and desired.lifetime is Lifetime.SERVER_OR_SETUP:
-        return f"{reason}; {IF_A_JOB}"
-    return reason
+        # A declared job has done its work once, so a failed repeat leaves the lab whole.
+        return desired is None or desired.lifetime is not Lifetime.JOB
+    return live.phase in (Phase.FAILED, Phase.BROKEN, Phase.STARTING)

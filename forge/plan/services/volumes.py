@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from forge.frozen import Frozen
+from forge.plan.details import Detail, Mark
 from forge.plan.resources import DiskResource
 from forge.plan.values import Desired, Key, Observed, Owner, Recorded
 
@@ -102,7 +103,7 @@ def with_retention(
     if is_claimed and has_our_name:
         live = replace(live, owner=owner)
     if desired is not None and is_resized(live, desired):
-        live = live.broken("its size differs from forge.yaml")
+        live = live.broken(Detail(Mark.SIZE_DIFFERS))
     return replace(live, fingerprint=recorded_setting, kept=recorded_setting != Kept.UNTIL_DOWN)
 
 

@@ -9,6 +9,7 @@ import pytest
 from forge.errors import OperationFailed
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Phase
+from forge.render.details import detail_text
 from tests.forge.kit.clusters_contract import EAST, ClustersContract, Make
 from tests.forge.kit.fake_clusters import FakeClusters, Fleet
 from tests.forge.kit.fake_host import Killed
@@ -67,6 +68,6 @@ class TestFakeClusters(ClustersContract):
         create(make("east"))
         fleet.clusters["forge-east"].answers = False
         found = look(make("east"))[EAST]
-        assert (found.phase, found.detail) == (Phase.STOPPED, "its API does not answer")
+        assert (found.phase, detail_text(found.detail)) == (Phase.STOPPED, "its API does not answer")
         clusters.start(found, make("east"), print, threading.Event())
         assert look(make("east"))[EAST].phase is Phase.RUNNING

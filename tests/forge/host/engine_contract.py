@@ -12,6 +12,7 @@ from forge.errors import OperationFailed
 from forge.host.images.build import build_image
 from forge.plan.resources import BuildRecipe, ImageResource, Mount, NetworkResource, PortBinding, Secret
 from forge.plan.values import Key, Owner, Phase
+from forge.render.details import detail_text
 from tests.forge.host.docker_lab import IMAGE, attached
 from tests.forge.kit.host_contract import (
     FINGERPRINT,
@@ -92,7 +93,7 @@ class EngineContract(RealHostContract):
         lab.host.stop_service(seen)
         lab.host.remove_network(lab.host.observe(lab.owner, {})[NETWORK])
         seen = lab.host.observe(lab.owner, {})[WEB]
-        assert (seen.phase, seen.detail) == (Phase.BROKEN, "its network is gone")
+        assert (seen.phase, detail_text(seen.detail)) == (Phase.BROKEN, "its network is gone")
 
     def test_a_port_held_by_a_container_names_it(
         self, lab: Lab, make_service: MakeService, program: Programs, free_port: int

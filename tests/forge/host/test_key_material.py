@@ -17,6 +17,7 @@ from forge import atomic
 from forge.errors import ForgeError, OperationFailed
 from forge.host.keystore import records
 from forge.plan.values import Phase
+from forge.render.details import detail_text
 from tests.forge.host.disk_material import DiskMaterialHarness
 from tests.forge.kit.material_contract import CA, DAY, TOKEN, WEB, F, G, MaterialContract
 
@@ -195,7 +196,7 @@ def test_a_leaf_expires_no_later_than_its_ca(desk: DiskMaterialHarness) -> None:
     assert desk.open().observe(desk.owner, [WEB])[WEB].phase is Phase.PRESENT
     desk.later(2 * DAY)
     seen = desk.open().observe(desk.owner, [CA, WEB])
-    assert {key: thing.detail for key, thing in seen.items()} == {
+    assert {key: detail_text(thing.detail) for key, thing in seen.items()} == {
         CA: "it expires in 9 days",
         WEB: "it expires in 9 days",
     }
@@ -527,7 +528,7 @@ def test_killed_at_any_point_the_next_run_converges(
             if verb == "up":
                 run(desk)
                 seen = desk.open().observe(desk.owner, [CA, WEB, TOKEN])
-                assert {k: (o.phase, o.detail) for k, o in seen.items()} == dict.fromkeys(
+                assert {k: (o.phase, detail_text(o.detail)) for k, o in seen.items()} == dict.fromkeys(
                     (CA, WEB, TOKEN), (Phase.PRESENT, "")
                 ), point
                 current, previous, _ = desk.open().fingerprints()

@@ -19,6 +19,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from forge.errors import ForgeError, Interrupted, NotOurs, OperationFailed
+from forge.plan.details import reported
 from forge.plan.facts import ClusterAddresses
 from forge.plan.interfaces.clusters import ClusterAccess, NodeAccess
 from forge.plan.interfaces.kube import Kube
@@ -270,7 +271,9 @@ def _observed(key: Key, found: FakeCluster) -> Observed:
     else:
         phase, detail = Phase.RUNNING, ""
     kept = found.resource.driver is Driver.EXISTING
-    return Observed(key, found.owner, found.fingerprint, phase, id=found.id, detail=detail, kept=kept)
+    return Observed(
+        key, found.owner, found.fingerprint, phase, id=found.id, detail=reported(detail), kept=kept
+    )
 
 
 class FakeImages:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from forge.errors import NotOurs, OperationFailed
+from forge.plan.details import reported
 from forge.plan.fingerprint import fingerprint as fingerprint_of
 from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Observed, Owner, Phase
@@ -112,7 +113,7 @@ class FakeMaterial:
 
     def _seen(self, key: Key, fingerprint: str, identity: str, detail: str) -> Observed:
         phase = Phase.BROKEN if detail else Phase.PRESENT
-        return Observed(key, None, fingerprint, phase, identity, detail=detail)
+        return Observed(key, None, fingerprint, phase, identity, detail=reported(detail))
 
     def _wrong_with(self, authority: Authority) -> str:
         if authority.key is None:

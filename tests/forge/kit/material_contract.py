@@ -15,6 +15,7 @@ from forge.errors import NotOurs, OperationFailed
 from forge.plan.interfaces.key_material import KeyMaterial
 from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Observed, Owner, Phase
+from forge.render.details import detail_text
 
 DAY = 86400.0
 CA = Key("authority", "ca")
@@ -137,7 +138,7 @@ class MaterialContract:
         authority, leaf = self.both(desk)
         getattr(desk, mishap)(WEB)
         seen = self.see(desk, WEB)
-        assert seen is None or (seen.phase is Phase.BROKEN and seen.detail)
+        assert seen is None or (seen.phase is Phase.BROKEN and detail_text(seen.detail))
         again = desk.open().make_leaf(desk.leaf(), F)
         assert again != leaf
         assert desk.open().fingerprints() == ({"web": again}, {"web": leaf}, {})
@@ -165,7 +166,7 @@ class MaterialContract:
         seen = self.see(desk, CA)
         assert seen is not None
         assert seen.phase is Phase.BROKEN
-        assert "key" in seen.detail
+        assert "key" in detail_text(seen.detail)
         with pytest.raises(OperationFailed) as raised:
             desk.open().make_authority(desk.authority(), F)
         assert raised.value.code == "FG0771"
@@ -216,7 +217,7 @@ class MaterialContract:
         late = self.see(desk, WEB)
         assert late is not None
         assert late.phase is Phase.BROKEN
-        assert late.detail
+        assert detail_text(late.detail)
         again = desk.open().make_leaf(desk.leaf(), F)
         assert again != leaf
         assert desk.open().fingerprints() == ({"web": again}, {"web": leaf}, {})
@@ -245,7 +246,7 @@ class MaterialContract:
         first = desk.open().make_secret(desk.secret(), F)
         desk.lose(TOKEN)
         seen = self.see(desk, TOKEN)
-        assert seen is None or (seen.phase is Phase.BROKEN and seen.detail)
+        assert seen is None or (seen.phase is Phase.BROKEN and detail_text(seen.detail))
         assert desk.open().make_secret(desk.secret(), F) != first
 
     def test_a_user_supplied_secret_is_adopted_and_kept(self, desk: MaterialHarness) -> None:

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from forge.errors import NotOurs, UsageError
 from forge.plan.causes import Reason, because
+from forge.plan.details import Mark, reported
 from forge.plan.diff import diff, removal
 from forge.plan.order import order
 from forge.plan.restarts.planning import RestartTrigger
@@ -17,7 +18,6 @@ from forge.plan.values import (
     Change,
     Desired,
     Key,
-    Mark,
     Observed,
     Owner,
     Phase,
@@ -26,6 +26,7 @@ from forge.plan.values import (
     RecordPhase,
     Verb,
 )
+from forge.render import details
 from forge.render.causes import cause_text
 from tests.forge.kit.plans import ME, NET, OTHER, live, network, plan_text, record, service, svc
 
@@ -134,7 +135,7 @@ BUILT = replace(IMAGE, in_place=True)
         ),
         pytest.param(
             BUILT,
-            replace(live(IMAGE, Phase.BROKEN), detail="retagged"),
+            replace(live(IMAGE, Phase.BROKEN), detail=reported("retagged")),
             record(BUILT),
             "update image/app:1, retagged\n",
             id="another image has its name",
@@ -257,16 +258,16 @@ def test_the_network_key_is_the_one_services_wait_for() -> None:
 
 
 @pytest.mark.parametrize(
-    ("resume", "detail", "verb", "cause"),
+    ("resume", "mark", "verb", "cause"),
     [
-        (False, "", Verb.KEEP, "completed"),
-        (False, Mark.EXITED.value, Verb.KEEP, Mark.EXITED.value),
-        (True, "", Verb.START, "the lab is being restarted"),
+        (False, Mark.NONE, Verb.KEEP, "completed"),
+        (False, Mark.EXITED, Verb.KEEP, details.EXITED),
+        (True, Mark.NONE, Verb.START, "the lab is being restarted"),
     ],
 )
-def test_a_completed_service_runs_again_only_with_its_lab(resume, detail, verb, cause):
+def test_a_completed_service_runs_again_only_with_its_lab(resume, mark, verb, cause):
     job = replace(WEB, needs=())
-    found = replace(live(job), phase=Phase.COMPLETED).marked(Mark(detail))
+    found = replace(live(job), phase=Phase.COMPLETED).marked(mark)
     (change,) = diff(ME, [job], {job.key: found}, {job.key: replace(record(job), resume=resume)})
     assert (change.verb, cause_text(change)) == (verb, cause)
 

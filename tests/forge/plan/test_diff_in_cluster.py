@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from forge.plan.causes import Reason, because
+from forge.plan.details import reported
 from forge.plan.diff import diff, removal
 from forge.plan.order import order, removal_order
 from forge.plan.values import Change, Desired, Key, Need, Observed, Phase, Plan, Recorded, Verb
@@ -53,7 +54,10 @@ def planned(observed: dict[Key, Observed], desired: tuple[Desired, ...] = ALL) -
             id="a changed step is mended, and what looks at it looks again",
         ),
         pytest.param(
-            seen(*ALL, step=live(STEP, Phase.BROKEN, fingerprint=None, detail="somebody else changed it")),
+            seen(
+                *ALL,
+                step=live(STEP, Phase.BROKEN, fingerprint=None, detail=reported("somebody else changed it")),
+            ),
             "update step/east/base/01-manifest, somebody else changed it\n"
             "update step/east/base/02-capture, depends on step/east/base/01-manifest <- step/east/base/01-manifest\n",
             id="a hand was there",

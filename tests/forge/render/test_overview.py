@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from forge.plan.details import Mark, detail_of
 from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.readiness.states import Cause, Verdict
 from forge.plan.reports.status import (
@@ -11,10 +12,10 @@ from forge.plan.reports.status import (
     LabStatus,
     ResourceStatus,
     WorkloadStatus,
-    why_down,
     with_unfinished_run,
 )
-from forge.plan.values import Key, Mark, Observed, Phase, Recorded, RecordPhase
+from forge.plan.values import Key, Observed, Phase, Recorded, RecordPhase
+from forge.render.details import why_down
 from forge.render.overview import overview_lines
 from forge.render.style import Style
 
@@ -100,19 +101,18 @@ def test_a_step_that_has_not_succeeded(began_at, outcome, is_locked, state):
 
 
 @pytest.mark.parametrize(
-    ("mark", "detail", "state", "why"),
+    ("detail", "state", "why"),
     [
         (
-            Mark.UNREACHABLE,
-            f"{Mark.UNREACHABLE.value}: timed out",
+            detail_of(Mark.UNREACHABLE, "timed out"),
             "not answering",
-            f"{Mark.UNREACHABLE.value}: timed out",
+            "its API is unreachable: timed out",
         ),
-        (Mark.NONE, "node west is exited", "stopped", "stopped outside Forge"),
+        (detail_of(Mark.NODES_DOWN, "west is exited"), "stopped", "stopped outside Forge"),
     ],
 )
-def test_a_silent_api_server_is_not_a_stopped_cluster(mark, detail, state, why):
+def test_a_silent_api_server_is_not_a_stopped_cluster(detail, state, why):
     cluster = row("cluster/west", Phase.STOPPED)
-    live = replace(cluster.live, detail=detail, mark=mark)
+    live = replace(cluster.live, detail=detail)
     lines = shown(replace(cluster, live=live, drift=(why_down(live, None, None),)))
     assert (lines[4], lines[-1]) == (f"cluster/west  {state}", f"! cluster/west: {why}")

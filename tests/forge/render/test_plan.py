@@ -2,7 +2,8 @@
 
 import pytest
 
-from forge.plan.causes import Reason, because
+from forge.plan.causes import ChangeCause, Reason, because
+from forge.plan.details import reported
 from forge.plan.values import Action, Change, Key, Plan, Verb
 from forge.render.causes import cause_text
 from forge.render.plan import plan_lines
@@ -21,6 +22,7 @@ def test_unchanged_resources_do_not_bury_a_change(changed, is_verbose, listed):
 
 @pytest.mark.parametrize("reason", Reason)
 def test_every_reason_has_words_in_which_values_stay_text(reason):
-    text = cause_text(Change(Verb.KEEP, Key("service", "web"), because(reason, "{0}", "{1}")))
+    cause = ChangeCause(reason, ("{0}", "{1}"), reported("{0}"))
+    text = cause_text(Change(Verb.KEEP, Key("service", "web"), (cause,)))
     assert text
     assert text.count("{") == text.count("{0}") + text.count("{1}")

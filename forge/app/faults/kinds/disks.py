@@ -15,10 +15,11 @@ from forge.app.observed import ObservedState, observe_lab
 from forge.errors import UsageError
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import POWER_LOSS, DeletionPolicy
+from forge.plan.details import Mark
 from forge.plan.faults.records import Fault, FaultMode, TargetType
 from forge.plan.runtimes import traits_of
 from forge.plan.services.volumes import is_named_volume
-from forge.plan.values import Key, Mark, Observed, Phase
+from forge.plan.values import Key, Observed, Phase
 from forge.threads import parallel_map
 
 _NEEDS_A_DISK = "give the volume a `size`, and run on Docker or as root"

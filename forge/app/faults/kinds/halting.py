@@ -20,12 +20,13 @@ from forge.app.faults.targets import (
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.app.reconcile.executor import retry_transient
+from forge.plan.details import Mark
 from forge.plan.faults.records import POD, Fault, FaultMode, FaultTarget, TargetType
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import Driver
 from forge.plan.shutdown import report_forced_end
-from forge.plan.values import Key, Mark, Observed, Phase
+from forge.plan.values import Key, Observed, Phase
 from forge.stack.objects.drift import observe_objects
 
 

@@ -15,11 +15,12 @@ from forge.app.reconcile.executor import retry_transient
 from forge.app.reconcile.link_sync import LinkSync
 from forge.errors import OperationFailed
 from forge.notes import WarningNote
+from forge.plan.details import Mark
 from forge.plan.faults.links import refusal_of, topology
 from forge.plan.faults.pod_refusal import would_drop_resets
 from forge.plan.faults.records import HOST, Direction, Fault, FaultMode, TargetType, Traffic
 from forge.plan.impairment import CLEAR
-from forge.plan.values import Key, Mark, Phase
+from forge.plan.values import Key, Phase
 
 _ACCEPT_S = 3.0
 """Seconds for a server to accept the connections in its listen backlog. Only then can they be reset."""

@@ -33,6 +33,7 @@ from forge.host.engine import Engine, EngineError
 from forge.host.images.pull import ensure_image
 from forge.host.kube import kubeconfig
 from forge.notes import WarningNote
+from forge.plan.details import Detail, Mark
 from forge.plan.faults.records import FaultMode
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, ImageResource
@@ -82,7 +83,7 @@ class KindClusters:
             # After a node restart, the API serves the pod status from before it, so the cluster looks healthy
             # too early. Reporting it as stopped makes `up` call `start`, which waits for the pods.
             if is_running and boot.is_new(target.folder):
-                seen[target.key] = target.as_stopped(owner, "its nodes have just restarted")
+                seen[target.key] = target.as_stopped(owner, Detail(Mark.NODES_RESTARTED))
         return {key: observation for key, observation in seen.items() if observation is not None}
 
     def _observe_without_nodes(self, target: ClusterTarget) -> Observed | None:
@@ -94,7 +95,7 @@ class KindClusters:
         metadata = target.metadata
         if metadata is None or metadata.made:
             return None
-        return target.as_broken(metadata.owner, "its creation did not finish")
+        return target.as_broken(metadata.owner, Detail(Mark.CREATION_UNFINISHED))
 
     def create(
         self,

@@ -14,7 +14,8 @@ from forge.host.clusters.kind import faulted_nodes, nodes
 from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube import kubeconfig
-from forge.plan.values import Mark, Observed, Owner, Phase
+from forge.plan.details import Detail, Mark, detail_of, reported
+from forge.plan.values import Observed, Owner, Phase
 
 _MARKER_TIMEOUT_S = 10.0  # a busy API server must not look stopped; a stopped one refuses at once
 
@@ -41,16 +42,18 @@ class KindObserver(Frozen):
         expected = [node for node in self.present if node.name not in halted]
         ended = [f"{node.name} is {node.state}" for node in expected if not node.running]
         if ended:
-            return self._as_stopped(f"node {', '.join(ended)}")
+            return self._as_stopped(detail_of(Mark.NODES_DOWN, ", ".join(ended)))
         try:
             found = self._marker(ClusterApi(config.with_server(nodes.server(self.present) or config.server)))
         except ApiUnreachable as error:
-            return self._as_stopped("").marked(Mark.UNREACHABLE, str(error))
+            return self._as_stopped(detail_of(Mark.UNREACHABLE, error))
         except WrongCluster as error:
-            return self.target.observation(self._network_owner(), Phase.RUNNING, str(error))
+            return self.target.observation(self._network_owner(), Phase.RUNNING, reported(str(error)))
         observed = self._from_marker(found)
         if observed.phase is Phase.RUNNING and nodes.server(self.present) not in (None, config.server):
-            return self.target.as_stopped(observed.owner, f"its API is at {nodes.server(self.present)} now")
+            return self.target.as_stopped(
+                observed.owner, detail_of(Mark.API_MOVED, nodes.server(self.present))
+            )
         return observed
 
     def _from_marker(self, found: owner_marker.OwnerMarker | str | None) -> Observed:
@@ -62,18 +65,16 @@ class KindObserver(Frozen):
         if isinstance(found, owner_marker.OwnerMarker):
             metadata = target.metadata
             if metadata is not None and not metadata.made and metadata.owner == found.owner:
-                return target.as_broken(found.owner, "its creation did not finish")
+                return target.as_broken(found.owner, Detail(Mark.CREATION_UNFINISHED))
             return Observed(target.key, found.owner, found.fingerprint, Phase.RUNNING, id=found.id)
         if target.was_created and target.metadata is not None and target.metadata.id == found:
-            return target.observation(
-                target.metadata.owner, Phase.RUNNING, "its ConfigMap forge-owner is missing"
-            )
-        return target.as_broken(self._network_owner(), "its creation did not finish")
+            return target.observation(target.metadata.owner, Phase.RUNNING, Detail(Mark.OWNER_MARKER_MISSING))
+        return target.as_broken(self._network_owner(), Detail(Mark.CREATION_UNFINISHED))
 
     def _marker(self, api: ClusterApi) -> owner_marker.OwnerMarker | str | None:
         return owner_marker.read(api, _MARKER_TIMEOUT_S) or owner_marker.uid(api)
 
-    def _as_stopped(self, detail: str) -> Observed:
+    def _as_stopped(self, detail: Detail) -> Observed:
         return self.target.as_stopped(self._network_owner(), detail)
 
     def _without_kubeconfig(self) -> Observed:
@@ -84,10 +85,10 @@ class KindObserver(Frozen):
         """
         owner = self._network_owner()
         if owner is None or self.target.metadata is None or owner != self.target.metadata.owner:
-            return self.target.observation(owner, Phase.RUNNING, "it was not created by this environment")
+            return self.target.observation(owner, Phase.RUNNING, Detail(Mark.FOREIGN))
         if self.target.was_created:
-            return self.target.as_stopped(owner, "its kubeconfig is missing")
-        return self.target.as_broken(owner, "its creation did not finish")
+            return self.target.as_stopped(owner, Detail(Mark.KUBECONFIG_MISSING))
+        return self.target.as_broken(owner, Detail(Mark.CREATION_UNFINISHED))
 
     def _network_owner(self) -> Owner | None:
         """Return the Forge environment that owns the container network of the cluster's nodes, or None.

@@ -30,6 +30,7 @@ from forge.plan.interfaces.clusters import ClusterAccess, Clusters
 from forge.plan.network.allocate import block_layout
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Observed, Owner, Phase
+from forge.render.details import detail_text
 from tests.forge.kit.clusters_contract import EAST, ClustersContract, Make, silent
 from tests.kit.eventually import eventually
 
@@ -128,7 +129,7 @@ class TestEmbeddedClusters(ClustersContract):
         os.kill(pid, signal.SIGSTOP)
         found = look(make("east"))[EAST]
         assert found.phase is Phase.STOPPED
-        assert "is unreachable" in found.detail
+        assert "is unreachable" in detail_text(found.detail)
         clusters.start(found, make("east"), silent, threading.Event())
         assert look(make("east"))[EAST].id == identity
 
@@ -140,7 +141,7 @@ class TestEmbeddedClusters(ClustersContract):
         about = json.loads((folder / "about.json").read_text())
         (folder / "about.json").write_text(json.dumps({**about, "made": False}))
         found = look(make("east"))[EAST]
-        assert (found.phase, found.detail) == (Phase.BROKEN, "its creation did not finish")
+        assert (found.phase, detail_text(found.detail)) == (Phase.BROKEN, "its creation did not finish")
         assert create(make("east")) != first
 
     @pytest.mark.long

@@ -18,6 +18,7 @@ from forge.host.kube import kubeconfig
 from forge.plan.interfaces.clusters import Clusters
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Observed, Owner, Phase
+from forge.render.details import detail_text, why_down
 from tests.forge.kit.clusters_contract import FINGERPRINT, recorded, silent
 from tests.forge.kit.embedded_cluster import EmbeddedCluster, running
 
@@ -164,7 +165,7 @@ def test_a_context_that_now_points_to_another_cluster_is_refused(
     identity = create()
     leads_to(other)
     found = look()
-    assert (found.phase, found.detail) == (Phase.STOPPED, "context 'prod' has changed")
+    assert (found.phase, detail_text(found.detail)) == (Phase.STOPPED, "context 'prod' has changed")
     with pytest.raises(OperationFailed) as refused:
         clusters.start(found, WANTED, silent, threading.Event())
     assert (refused.value.code, refused.value.changed) == ("FG0709", False)
@@ -184,7 +185,7 @@ def test_another_cluster_behind_the_same_kubeconfig_is_detected(
     about.write_text(json.dumps({**json.loads(about.read_text()), "id": "of another"}))
     found = look()
     assert found.phase is Phase.BROKEN
-    assert found.detail == "context 'prod' now points to a different cluster"
+    assert detail_text(found.detail) == "context 'prod' now points to a different cluster"
 
 
 def test_another_address_of_the_same_cluster_is_followed(
@@ -206,7 +207,16 @@ def test_a_missing_context_is_reported(
     config.unlink()
     found = look()
     assert found.phase is Phase.STOPPED
-    assert "has no context 'prod'" in found.detail
+    assert "has no context 'prod'" in detail_text(found.detail)
+
+
+def test_a_cluster_that_does_not_answer_is_not_said_to_be_stopped(
+    leads_to: Any, create: Any, look: Any, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    with running(tmp_path_factory.mktemp("gone")) as cluster:
+        leads_to(cluster)
+        create()
+    assert why_down(look(), None, None).startswith("its API is unreachable: ")
 
 
 def test_another_environment_in_the_same_directory_does_not_own_the_cluster(

@@ -18,6 +18,7 @@ from forge.errors import OperationFailed, UsageError
 from forge.host.embedded import processes
 from forge.host.embedded.processes import HostSettings
 from forge.plan import values
+from forge.plan.details import NO_DETAIL, reported
 from forge.plan.resources import Mount, NetworkMode, PortBinding, RestartPolicy, Secret, ServiceResource
 from forge.plan.values import Key, Observed, Owner
 
@@ -183,10 +184,12 @@ def test_a_process_status_becomes_an_observed_service() -> None:
         restarts=1,
         exit_code=3,
         address="127.77.1.1",
-        detail="publishes 127.0.0.1:8443 by relay",
+        detail=reported("publishes 127.0.0.1:8443 by relay"),
     )
-    assert processes.observe_service(replace(status, detail="not published")).detail == "not published"
-    assert processes.observe_service(replace(status, phase=ProcessPhase.STOPPED)).detail == ""
+    assert processes.observe_service(replace(status, detail="not published")).detail == reported(
+        "not published"
+    )
+    assert processes.observe_service(replace(status, phase=ProcessPhase.STOPPED)).detail == NO_DETAIL
 
 
 @pytest.mark.parametrize("phase", list(ProcessPhase))

@@ -34,6 +34,7 @@ from forge.plan.resources import (
     ServiceResource,
 )
 from forge.plan.values import Key, Owner, Phase
+from forge.render.details import detail_text
 from tests.forge.host.docker_lab import BASE_NEXT, IMAGE, attached, host, image, make_service, network, owner
 from tests.forge.kit.host_contract import (
     FINGERPRINT,
@@ -300,7 +301,7 @@ def test_a_paused_service_counts_as_stopped_and_resumes(
     web = make_service("web", program.stay())
     first = lab.create(web)
     docker.post(f"/containers/{first.id}/pause")
-    assert (lab.look(web).phase, lab.look(web).detail) == (Phase.STOPPED, "paused")
+    assert (lab.look(web).phase, detail_text(lab.look(web).detail)) == (Phase.STOPPED, "paused")
     lab.host.start_service(lab.look(web), web)
     assert (lab.look(web).phase, lab.look(web).pid) == (Phase.RUNNING, first.pid)
     docker.post(f"/containers/{first.id}/pause")

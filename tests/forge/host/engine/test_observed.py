@@ -8,6 +8,7 @@ from forge.host.engine.labels import RESTART_POLICY, resource_labels
 from forge.host.engine.models import ContainerInfo, NetworkInfo
 from forge.host.engine.observed import infer_podman_status, observe_network, observe_service
 from forge.plan.values import Key, Observed, Owner, Phase
+from forge.render.details import detail_text
 
 WEB = Key("service", "web")
 OWNER = Owner("lab", "0011")
@@ -93,12 +94,12 @@ def test_every_state_has_its_phase(
     state: dict[str, Any], fields: dict[str, Any], phase: Phase, exit_code: int | None, detail: str
 ) -> None:
     seen = observe_service(WEB, container(state, **fields), [NetworkInfo("n1", "lab-net")])
-    assert (seen.phase, seen.exit_code, seen.detail) == (phase, exit_code, detail)
+    assert (seen.phase, seen.exit_code, detail_text(seen.detail)) == (phase, exit_code, detail)
 
 
 def test_an_ended_container_whose_network_is_gone_is_broken() -> None:
     seen = observe_service(WEB, container({"Status": "exited"}), [NetworkInfo("n2", "lab-net")])
-    assert (seen.phase, seen.detail) == (Phase.BROKEN, "its network is gone")
+    assert (seen.phase, detail_text(seen.detail)) == (Phase.BROKEN, "its network is gone")
 
 
 @pytest.mark.parametrize(("created", "has_restarted"), [("2020", False), ("2030", True)])

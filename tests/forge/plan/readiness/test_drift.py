@@ -4,9 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from forge.plan.details import Detail, Mark
 from forge.plan.readiness.lifetimes import IF_A_JOB
-from forge.plan.reports.status import resource_status, why_down
-from forge.plan.values import Key, Mark, Phase
+from forge.plan.reports.status import resource_status
+from forge.plan.values import Key, Phase
+from forge.render import details
+from forge.render.details import why_down
 from forge.spec.lifetime import Lifetime
 from tests.forge.kit.plans import ME, OTHER, live, record, service
 
@@ -20,7 +23,8 @@ TAKEN = "its name is taken by a resource that this lab does not own"
 
 
 def drift(desired, recorded, observed, **options):
-    return resource_status(WEB.key, desired, recorded, observed, None, ME, **options).drift
+    why = why_down(observed, desired, recorded) if observed else ""
+    return resource_status(WEB.key, desired, recorded, observed, None, ME, why_down=why, **options).drift
 
 
 @pytest.mark.parametrize(
@@ -36,8 +40,8 @@ def drift(desired, recorded, observed, **options):
         (WEB, record(WEB), live(WEB, owner=OTHER), TAKEN),
         (WEB, record(WEB), live(WEB, Phase.STOPPED), "stopped outside Forge"),
         (WEB, replace(record(WEB), stopped=True), live(WEB, Phase.STOPPED), ""),
-        (WEB, record(WEB), live(WEB, detail=Mark.EXITED.value, mark=Mark.EXITED), ""),
-        (OF_COMPOSE, record(WEB), live(WEB, detail=Mark.EXITED.value, mark=Mark.EXITED), Mark.EXITED.value),
+        (WEB, record(WEB), live(WEB, detail=Detail(Mark.EXITED)), ""),
+        (OF_COMPOSE, record(WEB), live(WEB, detail=Detail(Mark.EXITED)), details.EXITED),
         (OF_COMPOSE, record(WEB), live(WEB), ""),
         (None, record(WEB), live(WEB), "no longer in forge.yaml"),
         (None, record(WEB), None, ""),

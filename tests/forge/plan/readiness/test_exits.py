@@ -4,12 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from forge.plan.details import Detail, Mark
 from forge.plan.diff import change_of
 from forge.plan.readiness.crash_loops import crash_period_s, survival_s
 from forge.plan.readiness.crashes import ServiceRun, crashes, unexplained_exits
 from forge.plan.readiness.lifetimes import is_repeat, left_out, with_due_services, with_exit_judged
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Desired, EndedRun, Key, Mark, Observed, Phase, Recorded, RecordPhase, Verb
+from forge.plan.values import Desired, EndedRun, Key, Observed, Phase, Recorded, RecordPhase, Verb
 from forge.spec.lifetime import Lifetime
 
 KEY = Key("service", "a")
@@ -42,19 +43,19 @@ def record(**fields):
             "completed",
             Lifetime.UNKNOWN,
             record(left_as=Phase.RUNNING),
-            live("completed", detail=Mark.EXITED.value, mark=Mark.EXITED),
+            live("completed", detail=Detail(Mark.EXITED)),
         ),
         (
             "failed",
             Lifetime.UNKNOWN,
             record(is_repeat=True),
-            live("failed", detail=Mark.REPEAT_FAILED.value, mark=Mark.REPEAT_FAILED),
+            live("failed", detail=Detail(Mark.REPEAT_FAILED)),
         ),
         (
             "failed",
             Lifetime.JOB,
             record(is_repeat=True),
-            live("failed", detail=Mark.REPEAT_FAILED.value, mark=Mark.REPEAT_FAILED),
+            live("failed", detail=Detail(Mark.REPEAT_FAILED)),
         ),
         ("failed", Lifetime.SERVER, record(is_repeat=True), live("failed")),
         ("failed", Lifetime.UNKNOWN, record(), live("failed")),
@@ -68,27 +69,25 @@ def test_what_an_exit_means(phase, lifetime, recorded, expected):
 
 
 DUE = {
-    "up repeats a one-off": (ONE_OFF, "", False, [], True, True),
-    "a save does not": (ONE_OFF, "", False, [], False, False),
-    "up repeats no declared job": (JOB, "", False, [], True, False),
-    "nor one of forge.yaml": (NATIVE, "", False, [], True, False),
-    "nor one that starts by hand": (BY_HAND, "", False, [], True, False),
-    "a named job runs": (JOB, "", False, [KEY], False, True),
-    "a save starts a stopped database": (ONE_OFF, Mark.EXITED.value, True, [], False, True),
-    "but not a slow one-off": (ONE_OFF, Mark.EXITED.value, False, [], False, False),
-    "a named service may need it": (ONE_OFF, Mark.EXITED.value, False, [DB], False, True),
-    "but needs no finished one-off": (ONE_OFF, "", False, [DB], False, False),
+    "up repeats a one-off": (ONE_OFF, Mark.NONE, False, [], True, True),
+    "a save does not": (ONE_OFF, Mark.NONE, False, [], False, False),
+    "up repeats no declared job": (JOB, Mark.NONE, False, [], True, False),
+    "nor one of forge.yaml": (NATIVE, Mark.NONE, False, [], True, False),
+    "nor one that starts by hand": (BY_HAND, Mark.NONE, False, [], True, False),
+    "a named job runs": (JOB, Mark.NONE, False, [KEY], False, True),
+    "a save starts a stopped database": (ONE_OFF, Mark.EXITED, True, [], False, True),
+    "but not a slow one-off": (ONE_OFF, Mark.EXITED, False, [], False, False),
+    "a named service may need it": (ONE_OFF, Mark.EXITED, False, [DB], False, True),
+    "but needs no finished one-off": (ONE_OFF, Mark.NONE, False, [DB], False, False),
 }
 
 
-@pytest.mark.parametrize(
-    ("desired", "detail", "has_listened", "named", "is_up", "runs"), DUE.values(), ids=DUE
-)
-def test_which_completed_services_run_again(desired, detail, has_listened, named, is_up, runs):
+@pytest.mark.parametrize(("desired", "mark", "has_listened", "named", "is_up", "runs"), DUE.values(), ids=DUE)
+def test_which_completed_services_run_again(desired, mark, has_listened, named, is_up, runs):
     observed = {
         DB: live("running"),
         Key("service", "removed"): live("completed"),
-        KEY: live("completed").marked(Mark(detail)),
+        KEY: live("completed").marked(mark),
     }
     recorded = {KEY: record(has_listened=has_listened)}
     found = with_due_services(observed, {DB: ONE_OFF, KEY: desired}, recorded, named, is_whole_up=is_up)
@@ -196,7 +195,7 @@ def test_what_counts_as_a_crash(before, after, expected):
 
 
 def test_an_exit_that_may_be_a_jobs_is_named_once():
-    exited = changed(RUNNING, phase=Phase.COMPLETED, detail=Mark.EXITED.value, mark=Mark.EXITED)
+    exited = changed(RUNNING, phase=Phase.COMPLETED, detail=Detail(Mark.EXITED))
     before = {"a": RUNNING, "b": exited, "c": RUNNING}
     assert unexplained_exits(before, {"a": exited, "b": exited, "c": RUNNING, "new": exited}) == ["a"]
 
@@ -211,9 +210,7 @@ def test_an_exit_that_may_be_a_jobs_is_named_once():
     ],
 )
 def test_a_failed_repeat_runs_again_only_when_a_success_would(desired, named, is_up, verb):
-    failed = Observed(
-        KEY, None, "f", Phase.FAILED, exit_code=1, detail=Mark.REPEAT_FAILED.value, mark=Mark.REPEAT_FAILED
-    )
+    failed = Observed(KEY, None, "f", Phase.FAILED, exit_code=1, detail=Detail(Mark.REPEAT_FAILED))
     found = with_due_services({KEY: failed}, {KEY: desired}, {KEY: record()}, named, is_whole_up=is_up)
     assert change_of(replace(desired, fingerprint="f"), found[KEY], record()).verb is verb
     assert not ServiceRun(failed).is_dead

@@ -5,8 +5,9 @@ from itertools import pairwise
 
 import pytest
 
+from forge.plan.details import Detail, Mark
 from forge.plan.readiness.exits import exits
-from forge.plan.values import Key, Mark, Observed, Phase
+from forge.plan.values import Key, Observed, Phase
 
 RUNNING = Observed(Key("service", "a"), None, None, Phase.RUNNING, id="1", started_at=1.0)
 FAILED = replace(RUNNING, phase=Phase.FAILED, exit_code=3)
@@ -27,7 +28,7 @@ RESTARTED = replace(RUNNING, restarts=1, exit_code=3, started_at=2.0)
         ),
         pytest.param([FAILED, replace(FAILED, started_at=2.0)], ["exited with 3"], id="an unseen second run"),
         pytest.param(
-            [RUNNING, replace(RUNNING, phase=Phase.STOPPED, detail=Mark.PAUSED.value, mark=Mark.PAUSED)],
+            [RUNNING, replace(RUNNING, phase=Phase.STOPPED, detail=Detail(Mark.PAUSED))],
             [],
             id="a pause",
         ),

@@ -21,6 +21,7 @@ from forge.host.kube import kubeconfig
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner, Phase
+from forge.render.details import detail_text
 from tests.forge.kit.clusters_contract import EAST, FINGERPRINT, ClustersContract, Make, silent
 from tests.forge.kit.desktop import block_host_to_bridge
 from tests.kit import docker_engine
@@ -193,7 +194,7 @@ class TestKindClusters(ClustersContract):
         found = look(wanted)[EAST]
         assert (found.owner, found.phase) == (owner, Phase.BROKEN)
         assert found.fingerprint == FINGERPRINT
-        assert found.detail == "its creation did not finish"
+        assert detail_text(found.detail) == "its creation did not finish"
         (left,) = (tmp_path / "state/clusters/east").glob("kind-*")
         identity = create(wanted)
         assert not left.exists()
@@ -231,7 +232,7 @@ class TestKindClusters(ClustersContract):
         for verb, state in (("pause", "paused"), ("kill", "exited")):
             docker.post(f"/containers/{worker}/{verb}")
             found = look(wanted)[EAST]
-            assert (found.phase, found.detail) == (Phase.STOPPED, f"node {worker} is {state}")
+            assert (found.phase, detail_text(found.detail)) == (Phase.STOPPED, f"node {worker} is {state}")
             clusters.start(found, wanted, silent, threading.Event())
             assert look(wanted)[EAST].phase is Phase.RUNNING
 
@@ -253,7 +254,7 @@ class TestKindClusters(ClustersContract):
         ):
             spoil()
             found = look(wanted)[EAST]
-            assert (found.phase, found.detail) == (Phase.STOPPED, detail)
+            assert (found.phase, detail_text(found.detail)) == (Phase.STOPPED, detail)
             told: list[str] = []
             clusters.start(found, wanted, told.append, threading.Event())
             assert told == []  # nothing was restarted for it
