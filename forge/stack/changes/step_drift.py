@@ -12,7 +12,7 @@ from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.resources import StepResource
-from forge.plan.values import Desired, Key, Recorded
+from forge.plan.values import Desired, Key, Recorded, RecordPhase
 from forge.stack.changes.command_edits import is_as_edited, last_edits
 from forge.stack.expand import expand_resource
 from forge.stack.helm.storage import last_revisions
@@ -63,6 +63,9 @@ def check_drift(
     last_writer = {ref.identity: key for key in steps if key in records for ref in records[key].objects}
     elsewhere = [record for record in all_records if record.key.cluster != cluster]
     edits = last_edits([*records.values(), *elsewhere])
+    # A run may have applied an object again, and have failed before the command that edits it.
+    finished = (one for one in (*records.values(), *elsewhere) if one.phase is RecordPhase.CREATED)
+    in_force = last_edits(one for one in finished if not one.pending)
 
     @cache
     def view() -> ClusterView:
@@ -79,7 +82,8 @@ def check_drift(
             return True
         if live:
             overwritten = key in steps and last_writer[ref.identity] != key
-            return overwritten or (edit is None and ref.is_unchanged(live)) or live.uid == ref.uid in held
+            is_as_applied = (str(key), ref.identity) not in in_force and ref.is_unchanged(live)
+            return overwritten or is_as_applied or live.uid == ref.uid in held
         names = (ref.identity, replace(ref, name="").identity)
         return key in steps and any(deletions().get(name, -1) >= position[key] for name in names)
 

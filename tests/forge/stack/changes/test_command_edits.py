@@ -86,3 +86,36 @@ def test_a_command_may_change_the_objects_of_another_cluster(tmp_path):
         assert settled_peers("{type: configmap, name: other}") == "hub"
     finally:
         lab("down")
+
+
+INTERRUPTED = """
+spec:
+  clusters: [{name: hub, stacks: [app]}]
+  stacks:
+    app:
+      steps:
+        - {type: configmap, name: peers, data: {list: %s}}
+        - {type: exec, command: [sh, -c, "! test -e broken"]}
+        - {type: exec, command: [sh, append.sh, spoke]}
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.needs("kubectl")
+def test_an_up_that_fails_before_a_command_has_modified_nothing_outside_forge(tmp_path):
+    lab = ForkedForge(tmp_path / "lab", {"FORGE_RUNTIME": "embedded", "XDG_STATE_HOME": str(tmp_path)}, 240)
+    head = HEAD % new_name()
+    kubectl = ("cluster", "kubectl", "hub", "--")
+    try:
+        write_files(lab.folder, {"forge.yaml": head + INTERRUPTED % "one", "append.sh": APPEND})
+        lab("up")
+        write_files(lab.folder, {"forge.yaml": head + INTERRUPTED % "two", "broken": ""})
+        lab("up", check=1)
+        assert "outside Forge" not in lab("status", check=6).stdout
+        lab(*kubectl, "patch", "configmap/peers", "-p", '{"data": {"list": "by hand"}}')
+        assert "outside Forge: ConfigMap default/peers" in lab("status", check=6).stdout
+        (lab.folder / "broken").unlink()
+        lab("up")
+        assert lab(*kubectl, "get", "configmap/peers", "-ojsonpath={.data.list}").stdout == "two spoke"
+    finally:
+        lab("down")
