@@ -6,10 +6,11 @@ unless `--restart` allows restarts, it does only what the user could type: bring
 and restore each fault.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from forge.fault_run.stores import saves_nothing
 from forge.frozen import Frozen
 from forge.plan.data_safety.folders import LAB_FOLDER
 from forge.plan.services.volumes import is_named_volume
@@ -107,6 +108,21 @@ def repeated_jobs(plan: Plan, jobs: Collection[str]) -> list[str]:
             )
         if is_repeated:
             found.append(name)
+    return found
+
+
+def emptied_stores(
+    plan: Plan, observed: Mapping[Key, Observed], services: Iterable[Service]
+) -> dict[Key, str]:
+    """Return the running stores that a plan would replace although they save nothing, each with a message."""
+    edited = edited_programs(plan, observed)
+    found = {}
+    for service in services:
+        key = Key("service", service.name)
+        if key in edited and saves_nothing(
+            service.image or "", (*(service.entrypoint or ()), *service.arguments)
+        ):
+            found[key] = f"{key}: its edit would empty it, because it saves nothing to disk"
     return found
 
 

@@ -7,9 +7,9 @@ from forge.api import Lab
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.user_folders import folder_in_use, user_folders
 from forge.errors import UsageError
-from forge.fault_run.reset import LabFacts, edited_programs, repeated_jobs, written_volumes
+from forge.fault_run.reset import LabFacts, edited_programs, emptied_stores, repeated_jobs, written_volumes
 from forge.fault_run.stale_lab import failure_of
-from forge.fault_run.stores import first_with_data, saves_nothing
+from forge.fault_run.stores import first_with_data
 from forge.fault_run.workloads import losses_by_step
 from forge.frozen import Frozen
 from forge.host.data_folders import holds_data
@@ -149,16 +149,12 @@ def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab, command: str = "swe
         risks += [
             f"{job} is a job, and may reach {facts.data}" for job in repeated_jobs(prepared.plan, facts.jobs)
         ]
-    forgetful = {
-        Key("service", one.name)
-        for one in facts.services
-        if saves_nothing(one.image or "", facts.commands[one.name])
-    }
+    emptied = emptied_stores(prepared.plan, prepared.observed, facts.services)
     for key in edited_programs(prepared.plan, prepared.observed):
         if key.kind == "service" and key.name in facts.tmpfs:
             risks.append(f"{key}: its edit would delete the tmpfs at {facts.tmpfs[key.name]}")
-        elif key in forgetful:
-            risks.append(f"{key}: its edit would empty it, because it saves nothing to disk")
+        elif key in emptied:
+            risks.append(emptied[key])
         elif prepared.state and key in prepared.state.resources:
             risks += losses_by_step(lab, prepared.state.resources[key])
     if risks:

@@ -16,8 +16,7 @@ from forge.app.restarts.edited_code import EditedCode, find_edited_code
 from forge.app.restarts.jobs import Jobs
 from forge.app.restarts.service_code import built_images, code_folders, named_files
 from forge.errors import Unhealthy, UsageError
-from forge.fault_run.reset import edited_programs
-from forge.fault_run.stores import saves_nothing
+from forge.fault_run.reset import emptied_stores
 from forge.host.baselines import Baselines
 from forge.host.data_folders import holds_data
 from forge.notes import WarningNote
@@ -188,11 +187,7 @@ class OldCodeGuard:
 
 def _spare_memory_stores(prepared: PreparedPlan) -> None:
     """Raise UsageError FG0874 if the plan would replace a running store that saves nothing to disk."""
-    why = []
-    for key in edited_programs(prepared.plan, prepared.observed):
-        service = prepared.jobs.services.get(key.name) if key.kind == "service" else None
-        if service and saves_nothing(service.image, (*(service.entrypoint or ()), *service.arguments)):
-            why.append(f"{key}: its edit would empty it, because it saves nothing to disk")
+    why = emptied_stores(prepared.plan, prepared.observed, prepared.jobs.services.values()).values()
     if why:
         what = "tests do not apply an edit that deletes data"
         hint = "if that is safe, run `praxis-forge up`, and then test again"

@@ -139,7 +139,7 @@ def test_a_missing_dead_or_silent_socket_is_unreachable(docker, tmp_path, monkey
             with pytest.raises(ToolMissing, match=f"cannot reach a container engine at unix://{tmp_path}/s"):
                 Engine().networks()
             next_state()
-        monkeypatch.setattr("forge.host.engine.client._PING_S", 0.2)
+        monkeypatch.setattr("forge.host.engine.connection._PING_S", 0.2)
         assert not Engine().is_reachable()
 
 

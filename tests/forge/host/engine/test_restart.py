@@ -73,7 +73,7 @@ def test_observation_waits_for_an_engine_restart(lab: Lab, home: EngineHome) -> 
 def test_an_engine_that_does_not_come_back_is_missing(
     lab: Lab, home: EngineHome, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("forge.host.engine.client._RESTART_S", 0.2)
+    monkeypatch.setattr("forge.host.engine.connection._RESTART_S", 0.2)
     assert lab.host.observe(lab.owner, {}) == {}
     halt(home)
     try:
@@ -86,7 +86,9 @@ def test_an_engine_that_does_not_come_back_is_missing(
 def test_log_following_survives_an_engine_restart(
     lab: Lab, home: EngineHome, make_service: MakeService, program: Programs, monkeypatch
 ) -> None:
-    monkeypatch.setattr("forge.host.engine.client._RESTART_S", 0.0)  # the outage outlasts a call's patience
+    monkeypatch.setattr(
+        "forge.host.engine.connection._RESTART_S", 0.0
+    )  # the outage outlasts a call's patience
     web = make_service("web", program.say("one", "two"), restart=RestartPolicy.ALWAYS)
     seen = lab.create(web)
     lab.says(seen, "ready")
