@@ -22,9 +22,8 @@ NO_KEY: Final = re.compile(r'^Key not found in map : "(.*)"$', re.DOTALL)
 NO_OVERLOAD: Final = re.compile(r"^No matching overloads? found")
 _ONLY_IN_KUBERNETES: Final = re.compile(
     r"(?<![\w.])(format\.\w+|lists\.range|optional\.unwrap|semver|isSemver)\s*\("
-    r"|\.(distinct|flatten|slice|sort|sortBy|reverse|first|last|unwrapOpt|ip|indexOf|lastIndexOf)\s*\("
-    r"|\.(transformList|transformMap|transformMapEntry|existsOne)\s*\("
-    r"|\.(all|exists|exists_one)(?=\s*\(\s*\w+\s*,\s*\w+\s*,)"
+    r"|\.(distinct|flatten|slice|sort|sortBy|reverse|first|last|unwrapOpt|indexOf|lastIndexOf)\s*\("
+    r"|\.exists_one(?=\s*\(\s*\w+\s*,\s*\w+\s*,)"
     r"|\bstring(?=\((ip|cidr)\()"
 )
 """The calls from Kubernetes' CEL libraries that may not compile here."""
@@ -46,22 +45,19 @@ class CelProgram(Frozen):
     tree: CelNode
 
     def evaluate(self, variables: Mapping[str, Any]) -> Any:
-        """Evaluate to a plain Python value. Raises CelError or CelUnsupported."""
+        """Evaluate to a plain Python value. Raises CelError."""
         try:
             value = self.program.eval(data=dict(variables))
         except RuntimeError as error:
             raise CelError(_go_message(str(error))) from None
         if value.type().name() == "ERROR":
-            # The engine also reports this for some ranges that end with the string, which are valid.
-            if "is greater than <string>.size()" in str(value.value()):
-                raise CelUnsupported("the engine cannot take this substring")
             raise CelError(_go_message(str(value.value())))
         return value.plain_value()
 
 
 @lru_cache(maxsize=1024)
 def compile_expression(expression: str, self_type: str, old_type: str) -> CelProgram:
-    """Compile an expression given the CEL types of `self` and `oldSelf`. Raises CelError."""
+    """Compile an expression given the types of `self` and `oldSelf`. Raises CelError or CelUnsupported."""
     environment = _environment(self_type, old_type)
     try:
         program = environment.compile(expression)
@@ -69,8 +65,11 @@ def compile_expression(expression: str, self_type: str, old_type: str) -> CelPro
         if "Syntax error" not in str(error) and (missing := _ONLY_IN_KUBERNETES.search(code_of(expression))):
             raise CelUnsupported(f"the engine has no function {missing[0].strip('.( ')}") from None
         raise CelError(f"compilation failed: {_go_message(str(error))}") from None
+    tree = read(program.serialize())
+    if any(node.name == "cel.@mapInsert" for node in tree.walk()):  # it compiles, but fails when it runs
+        raise CelUnsupported("the engine has no function transformMap or transformMapEntry")
     name = program.return_type().name()
-    return CelProgram(program, KINDS.get(name, name.lower()), read(program.serialize()))
+    return CelProgram(program, KINDS.get(name, name.lower()), tree)
 
 
 # The tokens that cel-go lists in syntax errors. cel-expr-python stopped listing them after 0.1.3.
@@ -88,7 +87,8 @@ def _environment(self_type: str, old_type: str) -> Any:
         for name in ("Strings", "Math", "Optional", "Bindings", "Encoders")
     ]
     variables = {"self": cel.Type(self_type), "oldSelf": cel.Type(old_type)}
-    return cel.NewEnv(variables=variables, extensions=extensions, functions=_declarations(cel))
+    config = cel.NewEnvConfigFromYaml("extensions: [{name: two-var-comprehensions}]")
+    return cel.NewEnv(config=config, variables=variables, extensions=extensions, functions=_declarations(cel))
 
 
 def _declarations(cel: Any) -> list[Any]:

@@ -12,6 +12,7 @@ from typing import Any, Final
 from urllib.parse import parse_qs, urlsplit
 
 from forge.embedded.api.machinery import quantity
+from forge.embedded.api.schema import cel_lists
 from forge.embedded.api.schema.patterns import compiled
 from forge.frozen import Frozen
 
@@ -57,6 +58,16 @@ def _find_all(text: str, pattern: str, most: int = -1) -> list[str]:
         raise ValueError(f"Illegal regex: {pattern}")
     found = [match.group() for match in regex.finditer(text)]
     return found if most < 0 else found[:most]
+
+
+def _substring(text: str, start: int, end: int | None = None) -> str:
+    end = len(text) if end is None else end
+    for index in (start, end):
+        if not 0 <= index <= len(text):
+            raise IndexError(f"index out of range: {index}")
+    if start > end:
+        raise IndexError(f"invalid substring range. start: {start}, end: {end}")
+    return text[start:end]
 
 
 def _parses(reader: Callable[[str], object], text: str) -> bool:
@@ -145,6 +156,11 @@ def _as_integer(given: Any) -> int:
 
 
 FUNCTIONS: Final = (
+    _global("k8s_equal", "opaque list", "bool", lambda layout, pair: cel_lists.equal(layout, *pair)),
+    _global("k8s_contains", "opaque list", "bool", lambda layout, pair: cel_lists.contains(layout, *pair)),
+    _global("k8s_union", "list list", "list", cel_lists.union),
+    _method("k8s_substring", "string int", "string", _substring),
+    _method("k8s_substring", "string int int", "string", _substring),
     _method("isSorted", "list", "bool", _is_sorted),
     _global("sets.contains", "list list", "bool", lambda a, b: all(item in a for item in b)),
     _global("sets.intersects", "list list", "bool", lambda a, b: any(item in a for item in b)),
@@ -178,6 +194,7 @@ FUNCTIONS: Final = (
     _method("containsIP", "opaque opaque", "bool", _contains_ip),
     _method("containsCIDR", "opaque string", "bool", lambda n, o: _contains(n, {NETWORK: o})),
     _method("containsCIDR", "opaque opaque", "bool", _contains),
+    _method("ip", "opaque", "opaque", lambda n: {ADDRESS: str(ipaddress.ip_interface(n[NETWORK]).ip)}),
     _method("prefixLength", "opaque", "int", lambda n: _network(n).prefixlen),
     _method("masked", "opaque", "opaque", lambda n: {NETWORK: str(_network(n))}),
     _global("isQuantity", "string", "bool", lambda s: _parses(quantity.parse, s)),

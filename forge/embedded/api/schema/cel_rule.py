@@ -4,6 +4,7 @@ The engine sees only maps, so this module rejects undeclared fields and mismatch
 rewrites the source to convert time strings and to wrap an optional oldSelf.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from typing import Any, Final
@@ -11,8 +12,10 @@ from typing import Any, Final
 from forge.embedded import cel_engines
 from forge.embedded.api.schema import cel_rust
 from forge.embedded.api.schema.cel import CelError, CelProgram, CelUnsupported, compile_expression, signature
+from forge.embedded.api.schema.cel_lists import with_list_operators
 from forge.embedded.api.schema.cel_names import find_field
 from forge.embedded.api.schema.cel_rust import RustRule
+from forge.embedded.api.schema.cel_source import with_code_edited
 from forge.embedded.api.schema.cel_tree import CelNode
 from forge.embedded.api.schema.model import Schema
 from forge.frozen import Frozen
@@ -57,8 +60,9 @@ def compile_rule(expression: str, schema: Schema, optional_old: bool) -> Compile
     engine = cel_engines.installed_engine()
     if engine is None:
         raise CelUnsupported("no CEL engine is installed")
+    rewritten = with_code_edited(expression, lambda code: _with_shared_functions(code, schema, optional_old))
     if engine is cel_engines.Engine.RUST:
-        return cel_rust.compile_rule(expression, optional_old=optional_old)
+        return cel_rust.compile_rule(expression, rewritten, optional_old=optional_old)
     self_type = signature(schema)
     old_type = "dyn" if optional_old else self_type
     plain = compile_expression(expression, self_type, old_type)
@@ -66,15 +70,22 @@ def compile_rule(expression: str, schema: Schema, optional_old: bool) -> Compile
     for node, message in type_errors(plain.tree, scope):
         raise CelError(f"compilation failed: {_format_error(expression, node.at, message)}")
     result = (_scalar(plain.tree, scope) or plain.result) if plain.result == "dyn" else plain.result
-    timed = list(_time_edits(plain.tree, scope, expression))
+    plain = compile_expression(rewritten, self_type, old_type)
+    timed = list(_time_edits(plain.tree, scope, rewritten))
     if not timed and not optional_old:
         return CompiledRule(plain, plain, result, plain.tree.mentions("oldSelf"))
     old = [n for n in plain.tree.walk() if n.kind == "ident" and n.name == "oldSelf"] if optional_old else []
     programs = [
-        compile_expression(_apply_edits(expression, [*timed, *(_ident(n, text) for n in old)]), "dyn", "dyn")
+        compile_expression(_apply_edits(rewritten, [*timed, *(_ident(n, text) for n in old)]), "dyn", "dyn")
         for text in ("optional.of({})", "optional.none()")
     ]
     return CompiledRule(programs[0], programs[1], result, plain.tree.mentions("oldSelf"))
+
+
+def _with_shared_functions(code: str, schema: Schema, optional_old: bool) -> str:
+    """Replace the operators on unordered lists, and `substring`, whose bounds cel-expr-python gets wrong."""
+    code = re.sub(r"\bsubstring(?=\s*\()", "k8s_substring", code)
+    return with_list_operators(code, schema, optional_old=optional_old)
 
 
 def type_errors(node: CelNode, scope: Scope) -> Iterator[tuple[CelNode, str]]:
@@ -113,6 +124,8 @@ def _children(node: CelNode, scope: Scope) -> Iterator[tuple[CelNode, Scope]]:
     over = type_of(node.parts[0], scope)
     yield node.parts[0], scope
     inner = {**scope, node.name: over.items if over is not None and over.type == "array" else None}
+    if node.value_name:
+        inner |= {node.name: None, node.value_name: None if over is None else over.items or over.additional}
     yield from ((part, inner) for part in node.parts[1:])
 
 

@@ -1,7 +1,8 @@
 """Evaluate CEL rules with common-expression-language, where cel-expr-python has no wheel.
 
 This engine has no type checker, and some of its errors are no errors in Kubernetes. So a rule refuses an
-object only if it is false, or if it reads a missing field outside a loop. Otherwise it is unsupported.
+object only if it is false, or if it reads a missing field or substring outside a loop. Otherwise it is
+unsupported.
 """
 
 import re
@@ -12,7 +13,7 @@ from typing import Any, Final
 
 from forge.embedded.api.schema.cel import CelError, CelUnsupported
 from forge.embedded.api.schema.cel_library import FUNCTIONS, Function
-from forge.embedded.api.schema.cel_source import code_of, with_code_edited
+from forge.embedded.api.schema.cel_source import code_of, outline, with_code_edited
 from forge.embedded.api.schema.patterns import compiled
 from forge.frozen import Frozen
 
@@ -26,6 +27,10 @@ _OPTIONAL_CHAIN: Final = re.compile(
     r"(?:\.\?\s*\w++|\[\?[^\[\]]*\])(?:\s*\.\??\w++(?!\s*\()|\[\??[^\[\]]*\])*"
 )
 _SELECTION: Final = re.compile(r"\.\??\s*(?P<field>\w+)|\[\??(?P<key>[^\[\]]*)\]")
+_TWO_VARIABLES: Final = re.compile(
+    r"\.\s*(all|exists|existsOne|exists_one|transformList)\s*(?P<bracket>\()\s*(\w+)\s*,\s*(\w+)\s*,"
+)
+_BAD_SUBSTRING: Final = re.compile(r"^Function 'k8s_substring' error: .*IndexError: (.*)\. Check")
 _PYTHON_TYPES: Final[Mapping[str, type]] = {"string": str, "int": int, "list": list, "opaque": dict}
 
 
@@ -54,14 +59,19 @@ class RustRule(Frozen):
         except KeyboardInterrupt, SystemExit:
             raise
         except BaseException as error:  # noqa: BLE001 - a panic in Rust is no Exception
+            if not self.has_loop and (bad_range := _BAD_SUBSTRING.match(str(error))):
+                raise CelError(bad_range[1]) from None
             # The engine's message may quote the object's values.
             raise CelUnsupported(f"the engine raised {type(error).__name__}") from None
 
 
-def compile_rule(expression: str, *, optional_old: bool) -> RustRule:
-    """Parse a rule. Raises CelError for a syntax error, and CelUnsupported for what the engine lacks."""
+def compile_rule(expression: str, rewritten: str, *, optional_old: bool) -> RustRule:
+    """Parse the *rewritten* form of a rule.
+
+    Raises CelError for a syntax error in *expression*, and CelUnsupported for what the engine lacks.
+    """
     try:
-        program = import_module("cel").compile(with_code_edited(expression, _with_our_functions))
+        program = import_module("cel").compile(with_code_edited(rewritten, _with_our_functions))
     except ValueError:
         raise _parse_error(expression) from None
     names = set(program.functions())
@@ -90,8 +100,22 @@ def _with_our_functions(code: str) -> str:
     def selection(found: re.Match[str]) -> str:
         return f".k8s_select({found['key'] if found['field'] is None else repr(found['field'])})"
 
-    code = re.sub(r"\b(size|matches)(?=\s*\()", r"k8s_\1", code)
+    code = re.sub(r"\b(size|matches)(?=\s*\()", r"k8s_\1", _with_one_variable_loops(code))
     return _OPTIONAL_CHAIN.sub(lambda chain: _SELECTION.sub(selection, chain[0]), code)
+
+
+def _with_one_variable_loops(code: str) -> str:
+    """Turn each `all(k, v, ...)` into a loop over pairs, with a loop over one item to bind each variable."""
+    for loop in reversed(list(_TWO_VARIABLES.finditer(code))):
+        name, _, key, value = loop.groups()
+        macro, after = ("map", ".flatten(2)") if name == "transformList" else (name, "")
+        end = loop.start("bracket") + outline(code[loop.start("bracket") :]).find(")")
+        if end >= loop.end():  # otherwise the bracket is never closed
+            head = (
+                f".k8s_pairs().{macro}(k8s_pair, [k8s_pair[0]].{macro}({key}, [k8s_pair[1]].{macro}({value},"
+            )
+            code = f"{code[: loop.start()]}{head}{code[loop.end() : end]}))){after}{code[end + 1 :]}"
+    return code
 
 
 @cache
@@ -103,7 +127,7 @@ def _functions() -> dict[str, Callable[..., Any]]:
     del functions["contains"]  # the built-in one is for strings, as in Kubernetes
     for name in {function.name for function in FUNCTIONS}:
         functions[name] = _by_argument_types([one for one in FUNCTIONS if one.name == name])
-    return functions | {"k8s_size": len, "k8s_matches": _matches, "k8s_select": _select}
+    return functions | {"k8s_size": len, "k8s_matches": _matches, "k8s_select": _select, "k8s_pairs": _pairs}
 
 
 def _by_argument_types(overloads: list[Function]) -> Callable[..., Any]:
@@ -122,6 +146,10 @@ def _matches(text: str, pattern: str) -> bool:
     if regex is None:
         raise ValueError("the pattern cannot be translated")
     return regex.search(text) is not None
+
+
+def _pairs(value: Any) -> list[list[Any]]:
+    return [list(pair) for pair in (enumerate(value) if isinstance(value, list) else value.items())]
 
 
 def _select(value: Any, key: Any) -> Any:

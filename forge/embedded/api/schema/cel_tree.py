@@ -24,6 +24,7 @@ class CelNode(Frozen):
     parts: the children; a comprehension's range comes first.
     tests: true if this select node is the argument of `has()`.
     at: the node's offset in the expression text, or -1 if unknown.
+    value_name: the second variable of a comprehension such as `all(k, v, ...)`.
     """
 
     kind: str
@@ -31,6 +32,7 @@ class CelNode(Frozen):
     parts: tuple[CelNode, ...] = ()
     tests: bool = False
     at: int = -1
+    value_name: str = ""
 
     def walk(self) -> Iterator[CelNode]:
         yield self
@@ -75,7 +77,8 @@ def _node(message: bytes, places: dict[int, int]) -> CelNode:
     if 9 in found:
         inner = fields(_bytes(found[9]))
         parts = [part for key in (2, 4, 5, 6, 7) for part in inner.get(key, ())]
-        return CelNode("comprehension", _text(inner.get(1)), _nodes(parts, places), at=at)
+        name, value_name = _text(inner.get(1)), _text(inner.get(8))
+        return CelNode("comprehension", name, _nodes(parts, places), at=at, value_name=value_name)
     kind = next(iter(fields(_bytes(found.get(3)))), 0)
     return CelNode("literal", LITERALS.get(kind, ""), at=at)
 

@@ -109,7 +109,7 @@ def test_a_rule_that_only_the_preferred_engine_has(rule):
     [
         "!format.qualifiedName().validate(self.name).hasValue()",
         "isSemver(self.name)",
-        "self.env.all(k, v, k == v)",
+        "self.env.transformMap(k, v, k) == self.env",
     ],
 )
 def test_a_rule_that_the_engine_lacks_refuses_nothing_and_is_named(rule):
