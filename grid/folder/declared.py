@@ -47,7 +47,7 @@ class DeclaredResources:
             try:
                 if isinstance(content, str):
                     raise FolderError(f"{path}: {content}")
-                files[path] = parse_manifests(str(path), content, self.namespace)
+                files[path] = parse_manifests(str(path), content, self.namespace, self.documents)
             except FolderError as error:
                 problems += error.problems
                 files[path] = self._files[path] if path in self._files else _named_in(content, self.documents)

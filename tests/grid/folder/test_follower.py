@@ -15,6 +15,7 @@ from grid.folder.references import essentials
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, KubeError
 from grid.reconcile.main import main
 from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.resources import provider
 
 pytestmark = pytest.mark.slow
 
@@ -84,6 +85,33 @@ async def test_a_faulty_file_changes_nothing_and_blocks_no_revocation(root):
         edit(root / "resources/site.yaml", "regoin", "region")
         await settle(follower)
         assert (await region(follower), await providers(follower), follower.problems) == ("us", [], ())
+
+
+async def test_a_paid_api_keeps_its_cap_and_only_a_stored_one_may_lack_it(root):
+    def write(name, **spending):
+        paid = provider(name, backendKind="api_provider", gridNetworkRef="production", spending=spending)
+        (root / f"resources/{name}.yaml").write_text(yaml.safe_dump(paid | {"metadata": {"name": name}}))
+
+    async def spending_of(name):
+        return (await follower.api.get(INFERENCE_PROVIDER, name))["spec"]["spending"]
+
+    write("stored", inputPrice=1)
+    write("capped", inputPrice=1, usdPerMonth=5)
+    async with running(root) as follower:
+        await settle(follower)
+        assert (await providers(follower), follower.problems) == (["capped", "m", "stored"], ())
+        write("stored", inputPrice=2)
+        write("capped", inputPrice=1)
+        write("new", inputPrice=1)
+        await settle(follower)
+        assert ["`unlimited: true`" in problem for problem in follower.problems] == [True, True]
+    async with running(root) as follower:
+        assert await providers(follower) == ["capped", "m", "stored"]
+        assert await spending_of("stored") == {"inputPrice": 2}
+        assert await spending_of("capped") == {"inputPrice": 1, "usdPerMonth": 5}
+        write("capped", inputPrice=1, unlimited=True)
+        await settle(follower)
+        assert await spending_of("capped") == {"inputPrice": 1, "unlimited": True}
 
 
 async def test_a_second_copy_of_a_resource_does_not_replace_it(root):
