@@ -5,6 +5,7 @@ lastIndexOf are missing because the strings extension owns those names.
 """
 
 import ipaddress
+import json
 from collections.abc import Callable
 from fractions import Fraction
 from itertools import pairwise
@@ -156,8 +157,10 @@ def _as_integer(given: Any) -> int:
 
 
 FUNCTIONS: Final = (
-    _global("k8s_equal", "opaque list", "bool", lambda layout, pair: cel_lists.equal(layout, *pair)),
-    _global("k8s_contains", "opaque list", "bool", lambda layout, pair: cel_lists.contains(layout, *pair)),
+    _global("k8s_equal", "string list", "bool", lambda text, pair: cel_lists.equal(json.loads(text), *pair)),
+    _global(
+        "k8s_contains", "string list", "bool", lambda text, pair: cel_lists.contains(json.loads(text), *pair)
+    ),
     _global("k8s_union", "list list", "list", cel_lists.union),
     _method("k8s_substring", "string int", "string", _substring),
     _method("k8s_substring", "string int int", "string", _substring),

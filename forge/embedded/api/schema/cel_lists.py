@@ -82,11 +82,16 @@ def _relation(code: str, scope: Scope) -> tuple[str, Layout]:
         # Kubernetes refuses a CRD that compares two optional lists, because it cannot estimate the cost.
         case [left, "==" | "!=" as operator, right] if layouts[0] and _OPTIONAL not in layouts[0]:
             negation = "!" if operator == "!=" else ""
-            return f"{negation}k8s_equal({json.dumps(layouts[0])}, [({left}), ({right})])", {}
+            return f"{negation}k8s_equal({_literal(layouts[0])}, [({left}), ({right})])", {}
         case [item, "in", items] if _ITEMS in layouts[1]:
-            return f"k8s_contains({json.dumps(layouts[1][_ITEMS])}, [({items}), ({item})])", {}
+            return f"k8s_contains({_literal(layouts[1][_ITEMS])}, [({items}), ({item})])", {}
         case _:
             return "".join(parts), {}
+
+
+def _literal(layout: Layout) -> str:
+    """Return a CEL string with the layout as JSON. A map literal could exceed the parser's depth limit."""
+    return json.dumps(json.dumps(layout))
 
 
 def _sum(code: str, scope: Scope) -> tuple[str, Layout]:

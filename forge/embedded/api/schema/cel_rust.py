@@ -1,8 +1,8 @@
 """Evaluate CEL rules with common-expression-language, where cel-expr-python has no wheel.
 
 This engine has no type checker, and some of its errors are no errors in Kubernetes. So a rule refuses an
-object only if it is false, or if it reads a missing field or substring outside a loop. Otherwise it is
-unsupported.
+object only if it is false, or if it reads a missing field or substring where no later item of a loop could
+make it true. Otherwise it is unsupported.
 """
 
 import re
@@ -41,7 +41,7 @@ class RustRule(Frozen):
     functions: Mapping[str, Callable[..., Any]]
     transition: bool
     optional_old: bool
-    has_loop: bool
+    may_outlive_errors: bool
     result: str = "dyn"
     parses_times: bool = True
 
@@ -53,13 +53,13 @@ class RustRule(Frozen):
         try:
             return self.program.execute(cel.Context({"self": this, "oldSelf": old}, dict(self.functions)))
         except KeyError as error:
-            if self.has_loop:
+            if self.may_outlive_errors:
                 raise CelUnsupported(f"an item has no key {error.args[0]}") from None
             raise CelError(f"no such key: {error.args[0]}") from None
         except KeyboardInterrupt, SystemExit:
             raise
         except BaseException as error:  # noqa: BLE001 - a panic in Rust is no Exception
-            if not self.has_loop and (bad_range := _BAD_SUBSTRING.match(str(error))):
+            if not self.may_outlive_errors and (bad_range := _BAD_SUBSTRING.match(str(error))):
                 raise CelError(bad_range[1]) from None
             # The engine's message may quote the object's values.
             raise CelUnsupported(f"the engine raised {type(error).__name__}") from None
@@ -80,8 +80,17 @@ def compile_rule(expression: str, rewritten: str, *, optional_old: bool) -> Rust
     provided = {name.rpartition(".")[2] for name in functions}
     if unknown := sorted(name for name in names - provided if not _BUILT_IN.fullmatch(name)):
         raise CelUnsupported(f"the engine has no function {unknown[0]}")
-    has_loop = bool(_LOOP.search(code_of(expression)))
-    return RustRule(program, functions, "oldSelf" in program.variables(), optional_old, has_loop)
+    transition = "oldSelf" in program.variables()
+    return RustRule(program, functions, transition, optional_old, _may_outlive_errors(code_of(expression)))
+
+
+def _may_outlive_errors(code: str) -> bool:
+    """Return whether Kubernetes might find a rule true although an item of a loop fails.
+
+    `all` then ends in the error or in false. Both refuse the object if that loop is the whole rule.
+    """
+    is_one_all = re.fullmatch(r"\s*[\w.]+\.all\(#*\)\s*", outline(code)) is not None
+    return len(_LOOP.findall(code)) > (1 if is_one_all else 0)
 
 
 def _parse_error(expression: str) -> CelError | CelUnsupported:

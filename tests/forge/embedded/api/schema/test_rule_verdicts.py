@@ -85,6 +85,7 @@ ERRORS = {
     "self.text.substring(0, 2) != ''": "index out of range: 2",
     "self.text.substring(-1) != ''": "index out of range: -1",
     "self.text.substring(1, 0) == ''": "invalid substring range. start: 1, end: 0",
+    "self.ports.all(p, p.tags.size() > 0 && oldSelf.text != '')": "no such key: tags",
     "self.unset == oldSelf.set": "no such key: unset",
 }
 TRUE_WITH_OPTIONAL_OLD = [

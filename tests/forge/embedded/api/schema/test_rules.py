@@ -118,8 +118,16 @@ def test_a_rule_that_the_engine_lacks_refuses_nothing_and_is_named(rule):
     assert [rule in warning for warning in warnings] == [True]
 
 
-def test_a_loop_goes_on_after_an_item_without_the_key():
-    assert judged({"rule": "['a', 'b'].exists(k, self.env[k] == 'x')"}, {"env": {"b": "x"}}) == []
+@pytest.mark.parametrize(
+    "rule",
+    [
+        "['a', 'b'].exists(k, self.env[k] == 'x')",
+        "!['a', 'b'].all(k, self.env[k] != 'x')",
+        "self.env.all(e, ['a', 'b'].exists(k, self.env[k] == 'x'))",
+    ],
+)
+def test_a_loop_goes_on_after_an_item_without_the_key(rule):
+    assert judged({"rule": rule}, {"env": {"b": "x"}}) == []
 
 
 def test_a_syntax_error_refuses_the_definition():
