@@ -39,7 +39,7 @@ def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
     """
     lab = prepared.factories.adapters(prepared.plan.runtime)
     verbs = {action.change.key: action.change.verb for action in prepared.plan.actions}
-    secrets = local_secrets(prepared.desired_state.loaded, prepared.state, lab).texts()
+    secrets = local_secrets(prepared.desired_state.loaded, prepared.state, lab).with_possible().texts()
     found: list[ObjectDiff] = []
     for name in dict.fromkeys(str(key.cluster) for key in verbs if key.kind == "step"):
         key = Key("cluster", name)

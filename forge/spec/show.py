@@ -10,11 +10,16 @@ from forge.spec.expression import as_literal
 from forge.spec.fields import DEFAULT_ZONE
 from forge.spec.load import Loaded
 from forge.spec.model import Environment
-from forge.spec.parser.nodes import plain
+from forge.spec.parser.nodes import Path, plain
 from forge.spec.parser.scalars import resolve
+from forge.spec.redaction.free_text import is_embedded_file, is_free_text, without_random_words, without_words
 from forge.spec.redaction.names import may_name_secret
-from forge.spec.redaction.values import without_secrets
+from forge.spec.redaction.origins import KnownValues, known_values
+from forge.spec.redaction.values import MASK, without_secrets
 from forge.spec.rules.mounts import CERTIFICATE_FOLDER
+
+_SHORTEST_SECRET = 4
+"""A shorter secret would also match unrelated arguments."""
 
 
 def show(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> str:
@@ -38,7 +43,7 @@ def config(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> d
         whole = _with_inputs(_with_defaults(loaded.environment), {} if reveal else _hidden_inputs(loaded))
     else:
         whole = plain(loaded.source.root, written=True)
-    shown = whole if reveal else without_secrets(whole)
+    shown = whole if reveal else _without_free_text_secrets(without_secrets(whole), (), known_values(loaded))
     return dict(shown) if isinstance(shown, Mapping) else {}
 
 
@@ -62,6 +67,20 @@ def derived_names(environment: Environment) -> dict[str, Any]:
 def yaml_text(data: object) -> str:
     """Dump block-style YAML, keeping key order and quoting strings that YAML 1.2 would retype."""
     return yaml.dump(data, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100)
+
+
+def _without_free_text_secrets(value: object, path: Path, known: KnownValues) -> object:
+    """Mask the secrets that no key announces: embedded files, random words, and copies of known secrets."""
+    if isinstance(value, Mapping):
+        return {key: _without_free_text_secrets(inner, (*path, key), known) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [_without_free_text_secrets(inner, (*path, index), known) for index, inner in enumerate(value)]
+    if not isinstance(value, str) or not is_free_text(path):
+        return value
+    if is_embedded_file(path, value):
+        return MASK
+    secrets = {one for one in known.texts(only_secret=True) - known.names if len(one) >= _SHORTEST_SECRET}
+    return without_random_words(without_words(value, secrets), known.public)
 
 
 def _with_defaults(environment: Environment) -> dict[str, Any]:

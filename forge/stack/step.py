@@ -267,6 +267,10 @@ class StepType(BaseStep):
         """Return the Helm release that the step installs, or None. An unspecified namespace is ""."""
         return None
 
+    def files_of_values(self) -> Iterable[tuple[str, str]]:
+        """Return the key and path of each file with a chart's values. A YAML file of many has the key ""."""
+        return ()
+
     def render_chart(self, release: HelmRelease, sources: StepSources) -> Chart:
         """Return the objects and CRDs of the step's chart. Raises ForgeError if they are not known yet."""
         return Chart([], [])

@@ -84,7 +84,7 @@ class RunMasking:
         The message keeps values that are not known to be secret, such as a port. In the error's detail lines,
         those values are masked too.
         """
-        known = deepcopy(self.secrets())
+        known = deepcopy(self.secrets()).with_possible()
         # The detail of such an error quotes a pod's log, which may contain the cluster's Secrets.
         if key.cluster is not None and isinstance(error, Unhealthy) and error.detail:
             with suppress(ForgeError):

@@ -6,7 +6,6 @@ Forge injects faults into these, and never creates or removes a part of them.
 import os
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from forge.app.attach import container_runs, lookup
@@ -82,7 +81,7 @@ class ComposeProject(_Attached):
                 known.add_credentials(variable.name, variable.value)
             else:
                 known.add(variable.name, variable.value)
-        _add_arguments(known, words)
+        known.add_command(words)
 
     def with_container_ids(self, faults: Sequence[Fault]) -> Sequence[Fault]:
         containers = self._containers()
@@ -127,17 +126,3 @@ def _published_addresses(attachment: Attachment) -> set[str]:
         for port in container.ports:
             addresses.update((str(port.host), f"{port.bind}:{port.host}"))
     return addresses
-
-
-def _add_arguments(known: KnownValues, words: Sequence[str]) -> None:
-    """Add the secrets among the words of containers' commands to *known*."""
-    for previous, word in pairwise(["", *words]):
-        is_flag_value = previous.startswith("--") and not word.startswith("-")  # as in `--requirepass VALUE`
-        known.add_credentials(_flag_as_variable(previous) if is_flag_value else "", word)
-        flag, has_value, value = word.partition("=")
-        if flag.startswith("--") and has_value:
-            known.add_credentials(_flag_as_variable(flag), value)
-
-
-def _flag_as_variable(flag: str) -> str:
-    return flag.removeprefix("--").replace("-", "_")

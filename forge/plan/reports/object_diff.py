@@ -5,11 +5,14 @@ import re
 from base64 import b64decode, b64encode
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from functools import lru_cache
 from typing import cast
+from urllib.parse import quote
 
 from forge.frozen import Frozen
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Key, Verb
+from forge.spec.redaction.free_text import masked_line
 from forge.spec.redaction.names import CERTAIN_ENDING
 from forge.spec.redaction.plain import doubtful_arguments, is_plain_setting
 from forge.spec.redaction.values import MASK, without_secrets
@@ -26,6 +29,12 @@ _BOOKKEEPING = (
 _CREDENTIAL = re.compile(rf"PRIVATE KEY|{CERTAIN_ENDING}s?[\"']?\s*[:=]", re.IGNORECASE)
 _VARIABLE = re.compile(r"[cC]ontainers\[[^]]+\]\.env\[([A-Za-z_][^]]*)\]\.value$")
 _ARGUMENT = re.compile(r"(.*\.(?:args|command))\[([0-9]+)\]")
+_REFERENCE = re.compile(
+    r"(?:[cC]ontainers\[[^]]+\]\.env\[[^]]+\]\.(?:name|valueFrom\..+)"
+    r"|\.volumes\[[^]]+\]\.secret\..+|\.imagePullSecrets\[[^]]+\]\.name)$"
+)
+"""Matches the fields of a pod that only name a variable, a Secret or one of its keys."""
+_SPACE = re.compile(r"\s+|\\[nrt]")
 _SHORTEST_SUBSTRING = 4
 
 
@@ -62,6 +71,7 @@ def field_changes(before: Object, after: Object, secrets: Collection[str]) -> tu
     opaque = (
         ("data", "stringData") if "Secret" in (before.get("kind"), after.get("kind")) else ("binaryData",)
     )
+    is_config_map = "ConfigMap" in (before.get("kind"), after.get("kind"))
     changes = []
     for path in sorted(old.keys() | new.keys()):
         values = [old.get(path), new.get(path)]
@@ -70,11 +80,28 @@ def field_changes(before: Object, after: Object, secrets: Collection[str]) -> tu
         is_secret = path.startswith(opaque) or values != [side.get(path) for side in redacted]
         if variable := _VARIABLE.search(path):
             is_secret = not all(is_plain_setting(variable[1], str(v)) for v in values if v is not None)
+        elif _REFERENCE.search(path):
+            is_secret = False
         is_secret = is_secret or _is_doubtful_argument(path, old) or _is_doubtful_argument(path, new)
         if is_secret or any(contains_secret(str(v), secrets) for v in values if v is not None):
             values = [None if value is None else MASK for value in values]
+        elif (is_config_map and path.startswith("data")) or any("\n" in str(value) for value in values):
+            values = _masked_texts(*values)
         changes.append(FieldChange(path, *values))
     return tuple(changes)
+
+
+def _masked_texts(before: object, after: object) -> list[object]:
+    """Mask two versions of a configuration file line by line, so that the other lines can be compared."""
+    old, new = (side.split("\n") if isinstance(side, str) else [] for side in (before, after))
+    shown_old, shown_new = list(map(masked_line, old)), list(map(masked_line, new))
+    if shown_old == shown_new and old:
+        return [MASK, MASK]
+    unchanged, alike = set(old), set(shown_old)
+    for index, line in enumerate(new):
+        if line not in unchanged and shown_new[index] in alike:  # the mask would hide that the line changes
+            shown_new[index] += " (changed)"
+    return ["\n".join(shown_old) if old else before, "\n".join(shown_new) if new else after]
 
 
 def masked_manifest(live: Object) -> Object:
@@ -98,7 +125,11 @@ def _without_credentials(value: object) -> object:
         return {key: _without_credentials(one) for key, one in value.items()}
     if isinstance(value, list):
         return list(map(_without_credentials, value))
-    return MASK if isinstance(value, str) and contains_secret(value, ()) else value
+    if not isinstance(value, str):
+        return value
+    if contains_secret(value, ()):
+        return MASK
+    return "\n".join(map(masked_line, value.split("\n"))) if "\n" in value else value
 
 
 def _is_doubtful_argument(path: str, leaves: Mapping[str, object]) -> bool:
@@ -112,10 +143,32 @@ def _is_doubtful_argument(path: str, leaves: Mapping[str, object]) -> bool:
 
 
 def contains_secret(text: str, secrets: Collection[str]) -> bool:
+    """Whether a text has a credential, or one of the *secrets* in a form that a chart may give it."""
+    return bool(_CREDENTIAL.search(text)) or any(_occurs(secret, text) for secret in secrets if secret)
+
+
+def _occurs(secret: str, text: str) -> bool:
     # A very short secret, such as `1`, occurs by chance in many values. It counts only as a whole value, or
     # most of the diff would be masked.
-    found = (s == text or (len(s) >= _SHORTEST_SUBSTRING and s in text) for s in secrets if s)
-    return bool(_CREDENTIAL.search(text)) or any(found)
+    if len(secret.strip()) < _SHORTEST_SUBSTRING:
+        return secret == text
+    if "\n" in secret and _without_space(secret) in _without_space(text):  # it may be indented anew
+        return True
+    return any(form in text for form in _forms(secret))
+
+
+@lru_cache(maxsize=256)
+def _without_space(text: str) -> str:
+    return _SPACE.sub("", text)
+
+
+@lru_cache(maxsize=4096)
+def _forms(secret: str) -> set[str]:
+    """Return a secret as it is, and as the template functions `quote`, `urlquery` and `b64enc` write it."""
+    raw = secret.encode(errors="replace")
+    # The last characters of base64 depend on what follows the secret, such as a file's final newline.
+    base64 = b64encode(raw).decode()[: len(raw) * 8 // 6]
+    return {secret, json.dumps(secret)[1:-1], quote(raw, safe=""), base64}
 
 
 def secret_values(objects: Iterable[Object]) -> Iterator[str]:

@@ -24,19 +24,27 @@ _PIECES_UP_TO = 256
 
 A log may wrap or truncate a long encoded secret, so a search for the whole would miss it.
 """
+_VALUE_END = r"""[.,:)\]}]*(?![^\s&;"'\\])"""
+_PROSE = rf"""(?-i:[A-Za-z][a-z]{{0,15}}|[A-Z]{{1,5}})(?:=\\?"|{_VALUE_END})"""
+"""Matches a word after `Bearer` or `Basic` that is no token, as in "invalid bearer token" or `realm="x"`."""
 _CREDENTIALS = (
     re.compile(
-        rf"""(?:{CERTAIN_ENDING}(?:=|\\?["']:[ ]?\\?["'])["']?"""
+        rf"""(?:{CERTAIN_ENDING}(?:=["']?|\\?["']:[ ]?\\?["'])"""
         # A name after a slash is a resource's key, as in "secret/db-password: not created yet".
-        r"""|(?<![\w./-])[\w.-]{0,64}?(?:api-key|password):[ ]|\bBearer[ ]+"""
-        r"""|\b(?!(?-i:basic[ ][a-z]+[ ]))Basic[ ]+"""  # but not prose, such as "no basic auth credentials"
-        r""")([^\s&;"'\\]+)""",
+        r"""|(?<![\w./-])[\w.-]{0,64}?(?:api-key|password):[ ]"""
+        r"""|authorization[\\"':=\[ ]{1,8}(?:Bearer|Basic)[ ]+"""
+        rf"""|\b(?:Bearer|Basic)[ ]++(?!{_PROSE})"""
+        # These only say whether there is a secret, as in MySQL's "(using password: YES)".
+        rf""")(?!(?:true|false|yes|no|null|none|<nil>){_VALUE_END})([^\s&;"'\\]+)""",
         re.IGNORECASE,
     ),
     re.compile(r"(?<![\w-])(eyJ[\w-]+\.[\w-]+\.[\w-]+)"),  # a JWT
     re.compile(r"""["'](?:[dpq]|dp|dq|qi)\\?["']:[ ]?\\?["']([\w-]{43,})"""),  # the private parts of a JWK
-    re.compile(r'://([^\s/"]+)@'),
+    # A short word without a password is a user, as in ssh://git@. After `host:80?`, the @ is in the query.
+    re.compile(r'://(?![a-z][a-z_-]{0,15}@|[\w.-]+(?::[0-9]+)?\?\w+=)([^\s/"]+)@'),
 )
+_EXISTING_SECRET = re.compile(r"--existing-?secret=", re.IGNORECASE)
+"""Matches a flag that takes the name of a Secret."""
 _ESCAPE = r"(?:%(?:25)?[0-9A-Fa-f]{2}|\\{1,4}(?:u[0-9A-Fa-f]{4}|x[0-9A-Fa-f]{2}|[0-7]{3}|[tbf])|&#?\w{1,8};)"
 _QUOTED = {" ": r"|\+|%2B", "'": r"""|'\\''|'"'"'|''""", '"': '|""'}
 _RUNS = re.compile(r"([A-Za-z0-9]+)|\\+|.", re.DOTALL)
@@ -128,6 +136,7 @@ def credentials_in(text: str) -> Iterator[str]:
 
     For a URL's `user:password`, only the password is yielded.
     """
+    text = _EXISTING_SECRET.sub("", text)
     for pattern in (*_CREDENTIALS, _WHOLE_KEY):
         for match in pattern.finditer(text):
             yield match[1].split(":", 1)[-1] if match[0].startswith("://") else match[1]

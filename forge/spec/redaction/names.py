@@ -74,6 +74,12 @@ def may_name_secret(name: str) -> bool:
     return secrecy_of(name) is not Secrecy.NONE
 
 
+def may_select_key(name: str) -> bool:
+    """Whether a chart's value, as `passwordKey` or `labelKeys`, may name a key instead of holding one."""
+    parts = [part.lower() for part in _NAME_PART.findall(name)]
+    return len(parts) > 1 and parts[-1] in ("key", "keys") and parts[-2] not in _KEY_KINDS
+
+
 def _ending(word: str) -> str:
     if word in _AMBIGUOUS or word in _WHOLE_WORDS:
         return rf"(?<=[-_.]){word}"

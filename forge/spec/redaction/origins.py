@@ -5,13 +5,18 @@ unless it equals a public input or the name of a resource.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from itertools import pairwise
+from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import unquote
 
+from forge.spec.parser.nodes import Path
+from forge.spec.redaction.free_text import URL_DELIMITER, is_free_text, random_words
 from forge.spec.redaction.logs import LogRedactor, credentials_in
-from forge.spec.redaction.names import Secrecy, is_secret_name, may_name_secret
+from forge.spec.redaction.names import Secrecy, is_secret_name, may_name_secret, may_select_key
+from forge.spec.redaction.plain import is_plain_setting
+from forge.spec.redaction.spans import COMMAND_KEYS
 from forge.spec.redaction.values import MASK, without_secrets
 
 if TYPE_CHECKING:
@@ -27,7 +32,13 @@ _SETTING_VALUE = re.compile(r"[\w./-]+")
 _PORT_NAME = re.compile(r"(.*_|PG)?PORT", re.IGNORECASE)
 _PORT_NUMBER = re.compile(r"[0-9]{1,5}")
 _THIS_MACHINE = ("localhost", "127.0.0.1", "::1", "0.0.0.0")  # noqa: S104 - compared, not bound
-_URL_DELIMITER = re.compile(r"[@:/?#&%]")
+_ARGUMENT = re.compile(r""""([^"]*)"|'([^']*)'|([^\s"';|&]+)""")
+_SETTING = re.compile(r"""\b(\w++)["']?[ \t]*[:=][ \t]*["']?([\w.-]+)["']?[ \t]*(?=[,}\]#\r\n]|\Z)""")
+_BESIDE_SELECTED_KEY = ("operator", "effect", "name", "secretName")
+"""Beside one of these fields, `key` selects a label or an entry of a Secret."""
+_KEY_NAME = re.compile(r"[a-z]{1,15}([-_.][a-z]{1,15})*")
+_CHART_VALUES = ("spec", "stacks", "", "values")
+"""The place in forge.yaml by whose rules a values file is read."""
 _PROPERTY = re.compile(r"cluster\.properties\.([\w-]+)")
 
 
@@ -41,6 +52,8 @@ class KnownValues:
         public: The values of the inputs with `secret: false`.
         names: The names of the lab and of its clusters, services and images, which every output shows.
         inputs: The values of the inputs without `secret: false`. They are in `secret` or `unclassified` too.
+        possible: The values under a name that only may be a secret's, such as `key`. Plans and errors mask
+            them, but logs do not.
     """
 
     secret: set[bytes] = field(default_factory=set)
@@ -48,6 +61,7 @@ class KnownValues:
     public: set[str] = field(default_factory=set)
     names: set[str] = field(default_factory=set)
     inputs: set[str] = field(default_factory=set)
+    possible: set[str] = field(default_factory=set)
 
     def add(self, name: str, value: str) -> None:
         """Record a variable's value, so that it is masked in output.
@@ -70,6 +84,26 @@ class KnownValues:
             parts = _with_pieces(value) if is_secret_name(name) else []
             parts += (form for part in credentials_in(value) for form in (part, unquote(part)))
             self.secret.update(_encode(part) for part in parts if "{{" not in part)
+
+    def add_command(self, arguments: Sequence[str]) -> None:
+        """Record the credentials in a command, such as the argument after `--requirepass`.
+
+        An argument may be a whole script, whose flags are read in the same way.
+        """
+        in_scripts = ["".join(groups) for one in arguments for groups in _ARGUMENT.findall(one)]
+        for argument in arguments:
+            self.add_credentials("", argument)
+        for previous, word in (*pairwise(["", *arguments]), *pairwise(in_scripts)):
+            flag, _, value = word.partition("=") if word.startswith("-") else (previous, "", word)
+            takes_value = flag.startswith("--") and "=" not in flag and not flag.startswith("--no-")
+            # A path or a variable only says where the secret is. A password in base64 may begin with `/` too.
+            is_location = value.startswith(("/", "./", "$")) and not any(random_words(value))
+            if takes_value and not any(map(str.isspace, flag)) and not is_location:
+                self.add_credentials(flag, value)
+
+    def with_possible(self) -> KnownValues:
+        """Return the values to mask in a plan or an error, which include the `possible` ones."""
+        return replace(self, unclassified=self.unclassified | self.possible)
 
     def texts(self, *, only_secret: bool = False) -> set[str]:
         """Return the values to mask: the secrets, and the unclassified values that are not public.
@@ -112,32 +146,56 @@ def _known_inputs(loaded: Loaded) -> KnownValues:
     return known
 
 
-def known_values(loaded: Loaded) -> KnownValues:
+def known_values(loaded: Loaded, chart_values: Iterable[object] = ()) -> KnownValues:
     """Collect a lab's inputs and the values that `config show` masks, for masking them in logs.
 
-    Each value is classified as secret, public or unclassified.
+    Each value is classified as secret, public or unclassified. *chart_values* has the contents of the helm
+    steps' values files, which count as if forge.yaml held them.
     """
     known, spec = _known_inputs(loaded), loaded.environment.spec
     mounted = tuple(volume.target for service in spec.services for volume in service.volumes)
     whole = loaded.environment.model_dump(by_alias=True, mode="json", exclude={"spec": {"inputs"}})
+    scalars = _scalars(whole, ())
+    for values in chart_values:
+        scalars += _scalars(values, _CHART_VALUES)
+    texts = [loaded.source.text, *(document.text for document in loaded.source.documents.values())]
+    literals = set(_SETTING.findall("\n".join(texts)))
     printed: set[str] = set()
     masked_properties: set[str] = set()
-    for name, value, is_masked in _strings("", whole, without_secrets(whole, hides=Secrecy.CERTAIN)):
-        flag, _, flag_value = value.partition("=")
-        if not is_masked and not may_name_secret(flag) and not may_name_secret(name):
-            printed.add(flag_value if flag.startswith("--") else value)
+    for scalar in scalars:
+        name, value = scalar.name, scalar.text
         known.add_credentials("", value)
-        is_setting = is_harmless_setting(name, value)
-        if is_masked and (is_secret_name(name) or not (is_setting or value.startswith(mounted))):
-            known.add(name, value)
-            for key in _PROPERTY.findall(value):
-                for cluster in spec.clusters:
-                    known.add(name, str(cluster.properties.get(key, "")))
-                    masked_properties.add(str(cluster.properties.get(key, "")))
+        random = set(random_words(value)) if is_free_text(scalar.path) else set()
+        known.unclassified |= random
+        properties = _properties_in(value, loaded)
+        if scalar.secrecy is Secrecy.CERTAIN:
+            # A plan prints a variable that the lab's file sets to a plain word, so a log can keep that word.
+            is_literal = (name, value) in literals or "values" in scalar.path[3:]
+            is_word = is_literal and "env" in scalar.path[3:] and is_plain_setting(scalar.label, value)
+            is_setting = is_word or is_harmless_setting(name, value) or value.startswith(mounted)
+            if is_secret_name(name) or not is_setting:
+                for text in (value, *properties):
+                    known.add(name, text)
+                masked_properties |= properties
+        elif scalar.secrecy is Secrecy.POSSIBLE:
+            known.possible |= {value, *properties}
+        flag, _, flag_value = value.partition("=")
+        if scalar.secrecy is Secrecy.NONE and not (random or may_name_secret(flag) or may_name_secret(name)):
+            printed.add(flag_value if flag.startswith("--") else value)
+    for command in _commands(whole):
+        known.add_command(command)
     # `config show` prints these values in another field, as a gateway's name in its arguments.
     printed -= masked_properties
     known.unclassified -= {value for value in printed if not any(one in value for one in known.inputs if one)}
     return known
+
+
+def _properties_in(template: str, loaded: Loaded) -> set[str]:
+    """Return every cluster's value of the properties that a template reads."""
+    values: set[str] = set()
+    for key in _PROPERTY.findall(template):
+        values.update(str(cluster.properties.get(key, "")) for cluster in loaded.environment.spec.clusters)
+    return values
 
 
 def is_harmless_setting(name: str, value: str) -> bool:
@@ -145,20 +203,89 @@ def is_harmless_setting(name: str, value: str) -> bool:
     return bool(_SETTING_NAME.fullmatch(name) and _SETTING_VALUE.fullmatch(value))
 
 
-def _strings(key: str, value: object, shown: object) -> Iterator[tuple[str, str, bool]]:
-    """Yield (key, text, needs masking) for each scalar in the configuration *value*.
+class _Scalar(NamedTuple):
+    """One value of the configuration.
 
-    *shown* is the same tree as `config show` prints it. A scalar needs masking if it is masked there, or if
-    it is a template under a key that suggests a secret.
+    Attributes:
+        name: The value's key, or for the `value` of a pod's variable, the variable's name.
+        secrecy: CERTAIN if it is masked as a secret or a variable, POSSIBLE if only for a name such as `key`.
     """
-    if isinstance(value, Mapping) and isinstance(shown, Mapping):
-        for name, inner in value.items():
-            yield from _strings(name, inner, shown[name])
-    elif isinstance(value, list) and isinstance(shown, list):
-        for pair in zip(value, shown, strict=True):
-            yield from _strings(key, *pair)
-    else:
-        yield key, str(value), shown == MASK or (is_secret_name(key) and "{{" in str(value))
+
+    path: Path
+    name: str
+    text: str
+    secrecy: Secrecy
+
+    @property
+    def label(self) -> str:
+        """The first key above the value that may name a secret, or else the value's own name."""
+        keys = [step for step in self.path[3:-1] if isinstance(step, str)]
+        return next(filter(may_name_secret, keys), self.name)
+
+
+def _scalars(settings: object, path: Path) -> list[_Scalar]:
+    """Return the strings and numbers of the part of the configuration at *path*."""
+    certain = dict(_leaves(without_secrets(settings, path, hides=Secrecy.CERTAIN), path))
+    possible = dict(_leaves(without_secrets(settings, path), path))
+    leaves = dict(_leaves(settings, path))
+    scalars = []
+    for place, value in leaves.items():
+        keys = [step for step in place if isinstance(step, str)]
+        name = keys[-1]
+        if name == "value":
+            name = str(leaves.get((*place[:-1], "name"), name))
+        is_template = "{{" in str(value)  # it is shown, but what it yields is not
+        if _is_reference(place, leaves):
+            secrecy = Secrecy.NONE
+        elif certain[place] == MASK or (is_template and is_secret_name(name)):
+            secrecy = Secrecy.CERTAIN
+        # A whole section may have such a name, as a chart's `webhook` has. Its settings are no secrets.
+        elif (possible[place] == MASK or is_template) and _is_possible(keys, name, str(value)):
+            secrecy = Secrecy.POSSIBLE
+        else:
+            secrecy = Secrecy.NONE
+        scalars.append(_Scalar(place, name, str(value), secrecy))
+    return scalars
+
+
+def _is_possible(keys: Sequence[str], name: str, text: str) -> bool:
+    """Whether a value has a name such as `key`, or is more than a plain word directly under such a name."""
+    if text.startswith(("/", "./")):  # it only says where a key is
+        return False
+    return may_name_secret(name) or (may_name_secret(keys[-2]) and not is_plain_setting(name, text))
+
+
+def _is_reference(path: Path, leaves: Mapping[Path, object]) -> bool:
+    """Whether a field only names something: a variable, a file, a Secret, one of its keys or a label."""
+    parent, key = path[:-1], path[-1]
+    if key == "name" and isinstance(parent[-1], int):
+        return parent[-2] in ("env", "imagePullSecrets")
+    if key == "key" and any((*parent, sibling) in leaves for sibling in _BESIDE_SELECTED_KEY):
+        return True
+    name = str(parent[-1] if isinstance(key, int) else key)
+    if "values" in path and may_select_key(name) and _KEY_NAME.fullmatch(str(leaves[path])):
+        return True
+    return "valueFrom" in parent or parent[-1] == "setFile" or str(parent[-1]).endswith("KeyRef")
+
+
+def _leaves(value: object, path: Path) -> Iterator[tuple[Path, object]]:
+    if isinstance(value, Mapping):
+        for key, inner in value.items():
+            yield from _leaves(inner, (*path, key))
+    elif isinstance(value, list):
+        for index, inner in enumerate(value):
+            yield from _leaves(inner, (*path, index))
+    elif len(path) > 1 and value is not None and not isinstance(value, bool):
+        yield path, value
+
+
+def _commands(settings: object) -> Iterable[list[str]]:
+    """Return the arguments of each command in the configuration."""
+    commands: dict[Path, list[str]] = {}
+    for path, value in _leaves(settings, ()):
+        if path[-2] in COMMAND_KEYS and isinstance(path[-1], int):
+            commands.setdefault(path[:-1], []).append(str(value))
+    return commands.values()
 
 
 def _with_pieces(secret: str) -> list[str]:
@@ -167,7 +294,7 @@ def _with_pieces(secret: str) -> list[str]:
     If the secret is put in a URL unescaped, a client may quote such a piece as a host or path.
     """
     is_password = "://" not in secret and "\n" not in secret and "{{" not in secret
-    return [secret, *_URL_DELIMITER.split(secret)] if is_password else [secret]
+    return [secret, *URL_DELIMITER.split(secret)] if is_password else [secret]
 
 
 def _encode(value: str) -> bytes:

@@ -27,7 +27,7 @@ _ONE_TEMPLATE = re.compile(r"\{\{[^{}]*\}\}|\$\{env:\w+\}")
 _PUBLIC = (("spec", "secrets"), ("spec", "certificates"))  # they hold names, never a secret itself
 
 
-_FREE_FORM = frozenset(
+FREE_FORM = frozenset(
     {"values", "properties", "data", "patch", "labels", "annotations", "kindConfig", "lists", "options"}
 )
 """The fields of forge.yaml whose keys the user chooses."""
@@ -103,7 +103,7 @@ def _is_secret(key: str, path: Path, hides: Secrecy, *, is_secret_step: bool) ->
     # Forge's own `secrets` fields hold names. A stack may be called `secrets` too, and in a chart's values or
     # a cluster's properties that key usually holds the secrets themselves.
     fields = path[3:] if path[:2] == ("spec", "stacks") else path[2:]
-    if path[0] != "spec" or not _FREE_FORM.isdisjoint(fields):
+    if path[0] != "spec" or not FREE_FORM.isdisjoint(fields):
         return secrecy_of(key) >= hides
     # Forge's own fields, such as a capture's `key`, only look as if they might hold a secret.
     return key != "secrets" and "secrets" not in fields and is_secret_name(key)

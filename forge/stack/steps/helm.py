@@ -185,6 +185,9 @@ class HelmStep(DriftCheckedStep, RunnableStep):
             self.skip_crds,
         )
 
+    def files_of_values(self) -> Iterable[tuple[str, str]]:
+        return [*(("", path) for path in self.values_files), *self.set_file.items()]
+
     def render_chart(self, release: HelmRelease, sources: StepSources) -> Chart:
         return render(self.chart_options(), release, sources)
 

@@ -40,11 +40,42 @@ def test_which_entries_of_a_secret_are_secret(entry, is_secret):
         {"env": [{"name": "PASSWORD", "value": "canary"}]},
         {"command": ["psql", "postgres://app:canary@db"]},
         {"args": ["postgres://app:canary@db"]},
+        {"command": ["redis-server"], "args": ["--requirepass", "canary"]},
     ],
 )
 def test_a_password_of_any_container_is_secret(group, given):
     pod = {"spec": {"containers": [], group: [{"image": "app:1", **given}]}}
     assert b"canary" in secrets_in("Pod", pod)
+
+
+@pytest.mark.parametrize(
+    ("given", "secrets"),
+    [
+        ({"envFrom": [{"configMapRef": {"name": "settings"}}]}, {b"canary"}),
+        ({"env": [{"name": "A", "valueFrom": {"configMapKeyRef": {"name": "settings"}}}]}, {b"canary"}),
+        ({"envFrom": [{"configMapRef": {"name": "missing"}}]}, set()),
+    ],
+)
+def test_a_password_that_a_pod_takes_from_a_config_map_is_secret(given, secrets):
+    settings = manifest("v1", "ConfigMap", "shop", "settings") | {"data": {"PASSWORD": "canary", "B": "info"}}
+    pod = manifest("v1", "Pod", "shop", "one") | {"spec": {"containers": [{"image": "app:1", **given}]}}
+    known = KnownValues()
+    add_cluster_secrets(known, kube_with(settings, pod), ["shop"])
+    assert known.secret == secrets
+
+
+def test_the_values_in_a_charts_files_count_like_those_in_the_step(tmp_path):
+    (tmp_path / "east.yaml").write_text("db: {password: walnut, host: hazel}")
+    (tmp_path / "broken.yaml").write_text("{")
+    (tmp_path / "token").write_text("pecan\n")
+    files = "valuesFiles: ['{{ cluster.name }}.yaml', broken.yaml, later.yaml], setFile: {api.token: token}"
+    fake = FakeLab(tmp_path)
+    fake.write(
+        f"{HEAD}  clusters: [{{name: east, stacks: [s]}}]\n"
+        f"  stacks: {{s: {{steps: [{{type: helm, release: r, chart: c, {files}}}]}}}}\n"
+    )
+    with closing(Adapters(fake.lab, "embedded", Owner("", ""))) as adapters:
+        assert local_secrets(fake.lab.load(), None, adapters).secret == {b"walnut", b"pecan"}
 
 
 def test_a_generated_secret_may_be_missing_but_not_unreadable(tmp_path, monkeypatch):

@@ -52,6 +52,38 @@ def test_overlaps_words_and_names(secret, line, masked):
     assert LogRedactor([secret.encode()], ["info"], ["postgres:16"]).text(line) == masked
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        "Access denied for user 'root'@'localhost' (using password: YES)",
+        'err="[invalid bearer token, service account token has expired]"',
+        'WWW-Authenticate: Bearer realm="https://auth.example.org/token"',
+        "Basic authentication is enabled",
+        "automountServiceAccountToken=false ssl.keystore.password=null",
+        '{"password":"","user":"app"}',
+        "cloning ssh://git@example.org/shop.git",
+        "GET http://web:8080?email=bob@example.org 200",
+    ],
+)
+def test_a_line_that_only_mentions_credentials_is_kept(line):
+    assert LogRedactor([]).text(line) == line
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "sent Bearer walnut-7",
+        '{"Authorization": ["Bearer walnut"]}',
+        "map[Authorization:[Basic walnut]]",
+        "password=no.walnut",
+        "https://walnut7@example.org",
+        "redis://app:wal?walnut=@cache",
+    ],
+)
+def test_a_credential_that_resembles_such_a_line_is_masked(line):
+    assert "walnut" not in LogRedactor([]).text(line)
+
+
 def test_wrapped_base64_is_masked_on_every_line():
     secret = bytes(range(130))
     assert LogRedactor([secret]).text(base64.encodebytes(secret).decode()) == "***\n" * 3

@@ -31,15 +31,24 @@ def test_only_a_port_number_is_shown(variables, shown):
         ("env: {DB_PASSWORD: %s}", "/data/walnut", "secret"),
         ("env: {URL: 'redis://:%s@cache'}", "walnut", "secret"),
         ("env: {PASSWORD_FILE: %s}", "walnut", "doubtful"),
-        ("env: {DOOR: %s}", "walnut", "doubtful"),
+        ("env: {DOOR: %s}", "walnut-7", "doubtful"),
         ("env: {LOG_LEVEL: %s}", "two words", "doubtful"),
         ("env: {LOG_LEVEL: %s}", "verbose", "shown"),
         ("env: {STORE: %s}", "/data/rows", "shown"),
         ("env: {DOOR: %s}", "store", "shown"),
-        ("env: {DOOR: %s}, args: [--door=walnut]", "walnut", "shown"),
-        ("env: {DOOR: %s}, args: [--seed=walnut]", "walnut", "doubtful"),
+        ("env: {DOOR: %s}, args: [--door=walnut-7]", "walnut-7", "shown"),
+        ("env: {DOOR: %s}, args: [--seed=walnut-7]", "walnut-7", "doubtful"),
         ("env: {DB_PASSWORD: %s}, args: [--door=walnut]", "walnut", "secret"),
-        ("args: [--token, %s]", "walnut", "doubtful"),
+        ("args: [--token, %s]", "walnut", "secret"),
+        ("args: [sh, -c, 'exec store --requirepass %s --port 1']", "walnut", "secret"),
+        ("args: [psql, --no-password, %s]", "walnut", "doubtful"),
+        ("args: [mysql, -p%s]", "k3J9x0QpL7vT2", "doubtful"),
+        ("args: [curl, -u, 'admin:%s']", "k3J9x0QpL7vT2", "doubtful"),
+        ("args: [--id=%s]", "postgres16", "shown"),
+        ("env: {ON_FAILURE: %s}", "error", "shown"),
+        ("env: {MAX_CLIENTS: %s}", "10000", "shown"),
+        ("env: {SEED: %s}", "walnut", "doubtful"),
+        ("env: {URL: 'postgres://%s@db/shop'}", "walnut", "shown"),
         ("args: [%s]", "walnut", "shown"),
         ("args: ['%s']", "{{ services.store.address }}", "shown"),
     ],
@@ -61,3 +70,12 @@ def test_a_clusters_property_is_secret_if_a_secret_is_made_of_it():
         load_text(f"{HEAD}  clusters: [{cluster}]\n  stacks: {{base: {{steps: [{step}]}}}}\n")
     )
     assert known.redactor(only_secret=True).text("walnut hazel") == "*** hazel"
+
+
+@pytest.mark.parametrize(
+    ("value", "is_secret"), [("/etc/tls/key.pem", False), ("$(TOKEN)", False), ("/k3J9x0QpL7vT2", True)]
+)
+def test_a_flags_value_is_no_secret_if_it_says_where_the_secret_is(value, is_secret):
+    known = KnownValues()
+    known.add_command(["serve", "--token", value])
+    assert (value in known.texts()) is is_secret
