@@ -21,7 +21,7 @@ _PART = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 _SHORTEST_IN_LOGS = 12
 """A shorter run of letters and digits, such as `postgres16`, is too often a name to be masked in logs."""
 URL_DELIMITER = re.compile(r"[@:/?#&%]")
-_IDENTIFIER_KEY = re.compile(r".*(?:image|repository|tag|digest|version|name)", re.IGNORECASE)
+_IDENTIFIER_KEY = re.compile(r".*(?:image|repository|tag|digest|sha256|version|name)", re.IGNORECASE)
 _DIRECTIVE = re.compile(r"""(?<![\w./$-])([\w.-]++)(?:>|["']?[ \t]++)(?=[^\s{])""")
 _WITH_FILES = frozenset({"values", "data", "patch"})
 """The fields of forge.yaml in which a text of several lines is usually a program's configuration file."""

@@ -29,6 +29,7 @@ def test_a_random_word_is_masked_under_any_name(values):
         ("pullPolicy", "IfNotPresent"),
         ("type", "ClusterIP"),
         ("tag", "9f86d081884c"),
+        ("chartSha256", "9f86d081884c"),
         ("sidecar", f"box@sha256:{'9f86d081' * 8}"),
         ("limit", "52428800ms"),
         ("watch", "validatingwebhookconfigurations"),
