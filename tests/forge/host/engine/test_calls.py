@@ -8,8 +8,9 @@ import pytest
 
 from forge import ctrl_c
 from forge.errors import Interrupted, OperationFailed, ToolMissing
-from forge.host.engine import Engine, EngineError, client
+from forge.host.engine import Engine, EngineError
 from forge.host.engine.calls import ClientCalls
+from forge.host.engine.connection import _running_clients
 from forge.host.engine.socket_calls import SocketCalls
 from tests.kit import docker_engine
 from tests.kit.eventually import eventually
@@ -95,7 +96,7 @@ def test_images_volumes_and_networks(engine):
 
 
 def test_a_silent_engine_times_out(engine_at, tmp_path, monkeypatch):
-    monkeypatch.setattr(client, "_TIMEOUT_S", 1.0)
+    monkeypatch.setattr("forge.host.engine.connection.TIMEOUT_S", 1.0)
     with silent_engine(tmp_path / "s"), pytest.raises(OperationFailed, match="no response within"):
         engine_at(tmp_path / "s").networks()
 
@@ -112,7 +113,7 @@ def test_ctrl_c_ends_a_call(engine_at, tmp_path):
         call = pool.submit(engine_at(tmp_path / "s").stop_container, "any", 600)
         with server.accept()[0] as connection:
             connection.recv(1)
-            for process in client._running_clients:  # as the terminal does
+            for process in _running_clients:  # as the terminal does
                 process.send_signal(2)
             ctrl_c.pass_on()
             with pytest.raises(Interrupted):
@@ -122,7 +123,7 @@ def test_ctrl_c_ends_a_call(engine_at, tmp_path):
 @pytest.mark.long
 @pytest.mark.usefixtures("docker")
 def test_a_call_outlasts_a_restart(engine_at, monkeypatch):
-    monkeypatch.setattr(client, "_RESTART_S", 120.0)
+    monkeypatch.setattr("forge.host.engine.connection._RESTART_S", 120.0)
     home = docker_engine.start(current=True)
     try:
         engine = engine_at(home.engine.socket_path)
