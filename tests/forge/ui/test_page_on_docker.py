@@ -6,6 +6,7 @@ from tests.forge.kit.compose import BOX, DockerLab, box_image, compose_environ, 
 from tests.forge.ui.browser import chromium
 from tests.forge.ui.test_page import button, item
 from tests.kit.docker_engine import new_name
+from tests.kit.eventually import eventually
 
 pytestmark = [pytest.mark.docker, pytest.mark.needs("chromium")]
 
@@ -52,6 +53,8 @@ def test_a_container_is_shown_paused_and_restored(forge, tmp_path):
         tab.click(button("pause"))
         tab.sees(item("service/db"), "faulted, paused")
         tab.sees("#totals", "1 fault")
+        # A fault is recorded, and so shown, just before it takes effect.
+        eventually(lambda: forge.docker("ps", "-q", "-f", "status=paused", "-f", f"name={forge.folder.name}"))
         assert [fault["name"] for fault in forge.data("status")["faults"]] == ["service/db"]
         tab.click(f"{button('restore')}:not([aria-disabled])")
         tab.sees("#totals", "2 healthy")
