@@ -19,7 +19,8 @@ class BalancedService(Frozen):
     def endpoints(self) -> list[str]:
         """Each address with the Service's ports, as in `10.0.0.1:80,443`."""
         hosts = (f"[{address}]" if ":" in address else address for address in self.addresses)
-        return [f"{host}:{','.join(map(str, self.ports))}" for host in hosts]
+        ports = ",".join(map(str, dict.fromkeys(self.ports)))  # a port may be listed for TCP and for UDP
+        return [f"{host}:{ports}" for host in hosts]
 
 
 def balanced_services(cluster: str, services: Iterable[Object]) -> list[BalancedService]:

@@ -67,6 +67,7 @@ def test_grid_edge(tmp_path, environ):
         forge("up")
         found = forge.data("status")
         renamed = {found["environment"]: "grid-edge", r"http://127[\d.]+": "http://127.60.34.31"}
+        renamed[r"127[\d.]+(?=:(7946|8443)\b)"] = "127.156.20.1"
         for edge, shown in (("us-east", "38443"), ("eu-west", "38444")):
             address = forge("service", "port", f"grid-edge-{edge}", "8443").stdout.strip()
             renamed[address] = f"127.0.0.1:{shown}"
