@@ -43,7 +43,7 @@ def config(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> d
         whole = _with_inputs(_with_defaults(loaded.environment), {} if reveal else _hidden_inputs(loaded))
     else:
         whole = plain(loaded.source.root, written=True)
-    shown = whole if reveal else _without_free_text_secrets(without_secrets(whole), (), known_values(loaded))
+    shown = whole if reveal else _masked(whole, known_values(loaded))
     return dict(shown) if isinstance(shown, Mapping) else {}
 
 
@@ -69,18 +69,22 @@ def yaml_text(data: object) -> str:
     return yaml.dump(data, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100)
 
 
-def _without_free_text_secrets(value: object, path: Path, known: KnownValues) -> object:
+def _masked(config: object, known: KnownValues) -> object:
+    secrets = {one for one in known.texts(only_secret=True) - known.names if len(one) >= _SHORTEST_SECRET}
+    return _mask_free_text(without_secrets(config), (), secrets, known.public)
+
+
+def _mask_free_text(value: object, path: Path, secrets: set[str], public: set[str]) -> object:
     """Mask the secrets that no key announces: embedded files, random words, and copies of known secrets."""
     if isinstance(value, Mapping):
-        return {key: _without_free_text_secrets(inner, (*path, key), known) for key, inner in value.items()}
+        return {key: _mask_free_text(inner, (*path, key), secrets, public) for key, inner in value.items()}
     if isinstance(value, list):
-        return [_without_free_text_secrets(inner, (*path, index), known) for index, inner in enumerate(value)]
+        return [_mask_free_text(inner, (*path, index), secrets, public) for index, inner in enumerate(value)]
     if not isinstance(value, str) or not is_free_text(path):
         return value
     if is_embedded_file(path, value):
         return MASK
-    secrets = {one for one in known.texts(only_secret=True) - known.names if len(one) >= _SHORTEST_SECRET}
-    return without_random_words(without_words(value, secrets), known.public)
+    return without_random_words(without_words(value, secrets), public)
 
 
 def _with_defaults(environment: Environment) -> dict[str, Any]:

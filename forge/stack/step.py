@@ -268,7 +268,7 @@ class StepType(BaseStep):
         return None
 
     def files_of_values(self) -> Iterable[tuple[str, str]]:
-        """Return the key and path of each file with a chart's values. A YAML file of many has the key ""."""
+        """Return (key, path) for each `setFile` entry, and ("", path) for each of the `valuesFiles`."""
         return ()
 
     def render_chart(self, release: HelmRelease, sources: StepSources) -> Chart:

@@ -213,7 +213,7 @@ def _broken_rules(manifest: _Manifest) -> Iterator[tuple[Location, str]]:
 
 
 def _is_newly_uncapped(provider: Document, in_force: Documents) -> bool:
-    """Return whether a paid API's `spending` omits its cap, and the applied version did not already."""
+    """Return True if a paid API has no spending cap, unless the site already runs it without one."""
     spec = provider["spec"]
     if not _omits_cap(spec) or spec["backendKind"] in INSIDE_THE_GRID:
         return False

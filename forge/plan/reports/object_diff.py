@@ -33,7 +33,7 @@ _REFERENCE = re.compile(
     r"(?:[cC]ontainers\[[^]]+\]\.env\[[^]]+\]\.(?:name|valueFrom\..+)"
     r"|\.volumes\[[^]]+\]\.secret\..+|\.imagePullSecrets\[[^]]+\]\.name)$"
 )
-"""Matches the fields of a pod that only name a variable, a Secret or one of its keys."""
+"""Matches the pod fields that a diff may show, because they hold names, such as a `secretKeyRef`."""
 _SPACE = re.compile(r"\s+|\\[nrt]")
 _SHORTEST_SUBSTRING = 4
 

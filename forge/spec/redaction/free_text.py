@@ -16,7 +16,7 @@ _WORD = re.compile(r"""[^\s"'<>=,;()\[\]{}]+""")
 _SHORT_OPTION = re.compile(r"\A-[A-Za-z]")
 _RUN = re.compile(r"[A-Za-z0-9]{8,}")
 _NUMBER = re.compile(r"[0-9]{1,13}[A-Za-z]{0,2}|v[0-9][a-z]+[0-9]")
-"""Matches a quantity such as `52428800ms`, and an API version."""
+"""Matches harmless mixes of letters and digits: quantities such as `52428800ms`, and `v1alpha1`."""
 _PART = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 _SHORTEST_IN_LOGS = 12
 """A shorter run of letters and digits, such as `postgres16`, is too often a name to be masked in logs."""
@@ -39,7 +39,7 @@ def is_embedded_file(path: Path, text: str) -> bool:
 
 
 def without_random_words(text: str, public: Collection[str] = ()) -> str:
-    """Mask each word that looks random, as a generated password does, unless a *public* value makes it so."""
+    """Mask each word that looks like a generated password. The *public* values in a word do not count."""
 
     def masked(word: re.Match[str]) -> str:
         rest = word[0]
@@ -66,7 +66,7 @@ def masked_line(line: str) -> str:
 
 
 def random_words(text: str) -> Iterator[str]:
-    """Yield the words of a text that look random enough to be masked in logs, and such parts of a URL."""
+    """Yield the words and URL parts that look like generated passwords, so that logs can mask them."""
     if "-----BEGIN " in text:  # a certificate is public, and a private key is recognized as a whole
         return
     for word in filter(_random_runs, _WORD.findall(text)):
@@ -90,6 +90,9 @@ def _is_readable(run: str) -> bool:
 
 
 def _fields(path: Path) -> list[str]:
-    """Return the keys of *path* below a section of `spec`, without a stack's name, which may be `data`."""
+    """Return the field names in a forge.yaml path, after its section, such as `spec.services`.
+
+    A stack's name is left out, so that a stack called `data` is not taken for a ConfigMap's `data`.
+    """
     below = path[3:] if path[:2] == ("spec", "stacks") else path[2:]
     return [step for step in below if isinstance(step, str)]

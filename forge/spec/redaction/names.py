@@ -75,7 +75,7 @@ def may_name_secret(name: str) -> bool:
 
 
 def may_select_key(name: str) -> bool:
-    """Whether a chart's value, as `passwordKey` or `labelKeys`, may name a key instead of holding one."""
+    """Return True for a chart setting such as `passwordKey`, which may hold the name of a Secret's entry."""
     parts = [part.lower() for part in _NAME_PART.findall(name)]
     return len(parts) > 1 and parts[-1] in ("key", "keys") and parts[-2] not in _KEY_KINDS
 

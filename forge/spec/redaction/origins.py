@@ -191,7 +191,7 @@ def known_values(loaded: Loaded, chart_values: Iterable[object] = ()) -> KnownVa
 
 
 def _properties_in(template: str, loaded: Loaded) -> set[str]:
-    """Return every cluster's value of the properties that a template reads."""
+    """Return the values that each `cluster.properties.NAME` in a template has in the lab's clusters."""
     values: set[str] = set()
     for key in _PROPERTY.findall(template):
         values.update(str(cluster.properties.get(key, "")) for cluster in loaded.environment.spec.clusters)
@@ -249,14 +249,14 @@ def _scalars(settings: object, path: Path) -> list[_Scalar]:
 
 
 def _is_possible(keys: Sequence[str], name: str, text: str) -> bool:
-    """Whether a value has a name such as `key`, or is more than a plain word directly under such a name."""
+    """Return True if a value may be a secret, judging by its own key or its parent's, such as `auth`."""
     if text.startswith(("/", "./")):  # it only says where a key is
         return False
     return may_name_secret(name) or (may_name_secret(keys[-2]) and not is_plain_setting(name, text))
 
 
 def _is_reference(path: Path, leaves: Mapping[Path, object]) -> bool:
-    """Whether a field only names something: a variable, a file, a Secret, one of its keys or a label."""
+    """Return True if a field holds a name or a path, as `secretKeyRef.key` does, and so is no secret."""
     parent, key = path[:-1], path[-1]
     if key == "name" and isinstance(parent[-1], int):
         return parent[-2] in ("env", "imagePullSecrets")
