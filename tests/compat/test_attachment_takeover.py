@@ -5,14 +5,12 @@ import pytest
 
 from tests.forge.attach.test_compose_project import running_project
 from tests.forge.kit.released_forge import run_released
+from tests.kit import release
 
 pytestmark = pytest.mark.docker
 
 
-@pytest.mark.parametrize(
-    "version",
-    [*(pytest.param(one, marks=pytest.mark.long) for one in ("0.10.0", "0.11.0", "0.12.0")), "0.13.0"],
-)
+@pytest.mark.parametrize("version", release.newest_in_ci("0.10.0"))
 def test_the_faults_of_an_attached_project_hold_and_are_restored(docker, tmp_path, version):
     with running_project(docker, tmp_path) as project:
         before = project.fingerprint()
@@ -32,7 +30,7 @@ def test_the_faults_of_an_attached_project_hold_and_are_restored(docker, tmp_pat
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("version", ["0.11.0", "0.12.0", "0.13.0"])
+@pytest.mark.parametrize("version", release.since("0.11.0"))
 def test_a_refuse_fault_holds_and_is_restored(docker, tmp_path, version):
     with running_project(docker, tmp_path) as project:
         run_released(project, version, "attach")

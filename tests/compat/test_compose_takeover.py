@@ -4,6 +4,7 @@ import pytest
 
 from tests.forge.kit.compose import BOX, HEAD, DockerLab, box_image, compose_environ, write_files
 from tests.forge.kit.released_forge import run_released
+from tests.kit import release
 from tests.kit.docker_engine import new_name
 
 pytestmark = pytest.mark.docker
@@ -38,20 +39,7 @@ def lab(docker, tmp_path):
     lab("down")
 
 
-@pytest.mark.parametrize(
-    "version",
-    [
-        pytest.param("0.5.0", marks=pytest.mark.long),
-        pytest.param("0.6.0", marks=pytest.mark.long),
-        pytest.param("0.7.0", marks=pytest.mark.long),
-        pytest.param("0.8.0", marks=pytest.mark.long),
-        pytest.param("0.9.0", marks=pytest.mark.long),
-        pytest.param("0.10.0", marks=pytest.mark.long),
-        pytest.param("0.11.0", marks=pytest.mark.long),
-        pytest.param("0.12.0", marks=pytest.mark.long),
-        "0.13.0",
-    ],
-)
+@pytest.mark.parametrize("version", release.newest_in_ci("0.5.0"))
 def test_nothing_is_replaced_and_the_volumes_keep_their_data(lab, version):
     def in_service(script):
         return lab.docker("exec", f"{lab.folder.name}-my-db", "sh", "-ec", script)

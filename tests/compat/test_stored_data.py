@@ -80,19 +80,7 @@ def test_a_usage_file_keeps_its_rows_and_counts_towards_the_cap(version, model_u
     assert row(release.ROOT)["usd"] == 2.5
 
 
-@pytest.mark.parametrize(
-    "version",
-    [
-        pytest.param("0.6.0", marks=pytest.mark.long),
-        pytest.param("0.7.0", marks=pytest.mark.long),
-        pytest.param("0.8.0", marks=pytest.mark.long),
-        pytest.param("0.9.0", marks=pytest.mark.long),
-        pytest.param("0.10.0", marks=pytest.mark.long),
-        pytest.param("0.11.0", marks=pytest.mark.long),
-        pytest.param("0.12.0", marks=pytest.mark.long),
-        "0.13.0",
-    ],
-)
+@pytest.mark.parametrize("version", release.newest_in_ci("0.6.0"))
 def test_a_usage_file_keeps_what_each_person_has_spent_of_their_budget(version, model_url, tmp_path):
     released = release.source(version)
     listen = f"127.0.0.1:{free_port()}"
@@ -117,10 +105,7 @@ def test_a_usage_file_keeps_what_each_person_has_spent_of_their_budget(version, 
     assert ask(released, "alice", "bob", "bob") == [429, 200, 429]
 
 
-@pytest.mark.long
-@pytest.mark.parametrize(
-    "version", ["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0"]
-)
+@pytest.mark.parametrize("version", release.newest_in_ci("0.4.0"))
 def test_a_sites_folder_goes_on_serving_with_its_spend(version, model_url, tmp_path, monkeypatch):
     released = release.source(version)  # `python -m` imports from the working directory first
     address = f"127.246.{os.getpid() % 250}.1"

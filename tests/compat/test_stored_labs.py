@@ -58,7 +58,7 @@ kept_data.write(folder, kept)
 """
 
 
-@pytest.fixture(params=["0.9.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0"])
+@pytest.fixture(params=release.since("0.9.0"))
 def state_dir(request, tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
     folder = tmp_path / ".forge"
@@ -117,7 +117,7 @@ attachments.write(folder, attachment)
 """
 
 
-@pytest.mark.parametrize("version", ["0.10.0", "0.11.0", "0.12.0", "0.13.0"])
+@pytest.mark.parametrize("version", release.since("0.10.0"))
 def test_an_attached_cluster_keeps_its_workloads_and_its_pod_fault(version, tmp_path):
     subprocess.run(
         [sys.executable, "-c", WRITE_ATTACHMENT, tmp_path], cwd=release.source(version), check=True

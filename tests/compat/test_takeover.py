@@ -141,19 +141,7 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
     assert not (checkout.lab / ".forge").exists()
 
 
-@pytest.mark.parametrize(
-    "version",
-    [
-        pytest.param("0.6.0", marks=pytest.mark.long),
-        pytest.param("0.7.0", marks=pytest.mark.long),
-        pytest.param("0.8.0", marks=pytest.mark.long),
-        pytest.param("0.9.0", marks=pytest.mark.long),
-        pytest.param("0.10.0", marks=pytest.mark.long),
-        pytest.param("0.11.0", marks=pytest.mark.long),
-        pytest.param("0.12.0", marks=pytest.mark.long),
-        "0.13.0",
-    ],
-)
+@pytest.mark.parametrize("version", release.newest_in_ci("0.6.0"))
 def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(version, tmp_path) -> None:
     checkout = Checkout(tmp_path, version, {"FORGE_RUNTIME": "embedded"})
     checkout.lab = tmp_path / f"shop-{secrets.token_hex(3)}"

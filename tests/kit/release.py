@@ -22,6 +22,7 @@ COMMITS = {
     "0.11.0": "65f9947e",
     "0.12.0": "7292ca22",
     "0.13.0": "6f94f4c3",
+    "0.14.0": "93a2255c",
 }
 OLDEST, *BETWEEN, NEWEST = COMMITS
 VERSIONS = [OLDEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN), NEWEST]
@@ -40,6 +41,18 @@ os.pidfd_open = lambda pid, flags=0: call(434, pid, flags)
 _signal.pidfd_send_signal = lambda fd, number, *_: call(424, fd, int(number), None, 0)
 """
 """Two system calls that the oldest release needs, and that conda-forge's Python lacks."""
+
+
+def since(first: str) -> list[str]:
+    """Return the releases from *first* on."""
+    versions = list(COMMITS)
+    return versions[versions.index(first) :]
+
+
+def newest_in_ci(first: str) -> list:
+    """Return the parameters of a test that runs each release from *first* on, of which CI runs the newest."""
+    *older, newest = since(first)
+    return [*(pytest.param(version, marks=pytest.mark.long) for version in older), newest]
 
 
 def source(version: str) -> Path:
