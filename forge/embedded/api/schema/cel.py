@@ -17,9 +17,12 @@ from forge.embedded.api.schema.model import Schema
 from forge.frozen import Frozen
 
 KINDS: Final = {"BOOL": "bool", "STRING": "string", "DYN": "dyn"}
+TIME_TYPES: Final = {"date-time": "timestamp", "date": "timestamp", "duration": "duration"}
+"""The CEL type of a string field, by its format."""
 STATUS: Final = re.compile(r"^[A-Z_]+: (.*?)(?: \[[A-Z_]+\])?$", re.DOTALL)
 NO_KEY: Final = re.compile(r'^Key not found in map : "(.*)"$', re.DOTALL)
 NO_OVERLOAD: Final = re.compile(r"^No matching overloads? found")
+_MIXED_NUMBERS: Final = re.compile(r"'_[<>]=?_' applied to '\((?:u?int|double), (?:u?int|double)\)'")
 _ONLY_IN_KUBERNETES: Final = re.compile(
     r"(?<![\w.])(format\.\w+|lists\.range|optional\.unwrap|semver|isSemver)\s*\("
     r"|\.(distinct|flatten|slice|sort|sortBy|reverse|first|last|unwrapOpt|indexOf|lastIndexOf)\s*\("
@@ -31,6 +34,10 @@ _ONLY_IN_KUBERNETES: Final = re.compile(
 
 class CelError(Exception):
     """A CEL compilation or evaluation error, with cel-go's message."""
+
+
+class MixedNumbers(CelError):
+    """The type checker refuses a comparison such as `1.5 > 1`, which Kubernetes allows."""
 
 
 class CelUnsupported(Exception):
@@ -64,7 +71,8 @@ def compile_expression(expression: str, self_type: str, old_type: str) -> CelPro
     except RuntimeError as error:
         if "Syntax error" not in str(error) and (missing := _ONLY_IN_KUBERNETES.search(code_of(expression))):
             raise CelUnsupported(f"the engine has no function {missing[0].strip('.( ')}") from None
-        raise CelError(f"compilation failed: {_go_message(str(error))}") from None
+        problem = MixedNumbers if _MIXED_NUMBERS.search(str(error)) else CelError
+        raise problem(f"compilation failed: {_go_message(str(error))}") from None
     tree = read(program.serialize())
     if any(node.name == "cel.@mapInsert" for node in tree.walk()):  # it compiles, but fails when it runs
         raise CelUnsupported("the engine has no function transformMap or transformMapEntry")
@@ -118,20 +126,25 @@ def _declarations(cel: Any) -> list[Any]:
     return [cel.FunctionDecl(name, declared) for name, declared in overloads.items()]
 
 
-def signature(schema: Schema) -> str:
+def signature(schema: Schema, *, times_are_text: bool = False) -> str:
     """Return the CEL type of values of *schema*, such as `list<string>`.
 
     Objects become maps, so CEL cannot check their field names. The `cel_rule` module does that.
+
+    Args:
+        times_are_text: True to leave dates and durations untyped, because a running rule gets them as text.
     """
     if schema.int_or_string or schema.nullable:
         return "dyn"
-    if schema.type == "array":
-        return f"list<{signature(schema.items) if schema.items else 'dyn'}>"
-    if schema.type == "object":
-        inner = signature(schema.additional) if schema.additional is not None else "dyn"
-        return f"map<string, {inner}>"
-    if schema.type == "string" and schema.raw.get("format") == "byte":
+    if schema.type in ("array", "object"):
+        member = schema.items if schema.type == "array" else schema.additional
+        inner = "dyn" if member is None else signature(member, times_are_text=times_are_text)
+        return f"list<{inner}>" if schema.type == "array" else f"map<string, {inner}>"
+    text_format = schema.raw.get("format") if schema.type == "string" else None
+    if text_format == "byte":
         return "bytes"
+    if text_format in TIME_TYPES:
+        return "dyn" if times_are_text else TIME_TYPES[text_format]
     return {"integer": "int", "number": "double", "boolean": "bool", "string": "string"}.get(
         schema.type, "dyn"
     )

@@ -11,11 +11,18 @@ from typing import Any, Final
 
 from forge.embedded import cel_engines
 from forge.embedded.api.schema import cel_rust
-from forge.embedded.api.schema.cel import CelError, CelProgram, CelUnsupported, compile_expression, signature
+from forge.embedded.api.schema.cel import (
+    CelError,
+    CelProgram,
+    CelUnsupported,
+    MixedNumbers,
+    compile_expression,
+    signature,
+)
 from forge.embedded.api.schema.cel_lists import with_list_operators
 from forge.embedded.api.schema.cel_names import find_field
 from forge.embedded.api.schema.cel_rust import RustRule
-from forge.embedded.api.schema.cel_source import with_code_edited
+from forge.embedded.api.schema.cel_source import with_code_edited, with_untyped_bounds
 from forge.embedded.api.schema.cel_tree import CelNode
 from forge.embedded.api.schema.model import Schema
 from forge.frozen import Frozen
@@ -27,7 +34,6 @@ TIMES: Final = {
     "date": "timestamp({} + 'T00:00:00Z')",
     "duration": "duration({})",
 }
-SCALARS: Final = {"integer": "int", "number": "double", "string": "string", "boolean": "bool"}
 ORDERED: Final = ("_<_", "_<=_", "_>_", "_>=_")
 COMPARED: Final = (*ORDERED, "_==_", "_!=_")
 
@@ -64,13 +70,18 @@ def compile_rule(expression: str, schema: Schema, optional_old: bool) -> Compile
     if engine is cel_engines.Engine.RUST:
         return cel_rust.compile_rule(expression, rewritten, optional_old=optional_old)
     self_type = signature(schema)
-    old_type = "dyn" if optional_old else self_type
-    plain = compile_expression(expression, self_type, old_type)
+    try:
+        plain = compile_expression(expression, self_type, "dyn" if optional_old else self_type)
+    except MixedNumbers:
+        expression = with_code_edited(expression, with_untyped_bounds)
+        rewritten = with_code_edited(rewritten, with_untyped_bounds)
+        plain = compile_expression(expression, self_type, "dyn" if optional_old else self_type)
     scope: Scope = {"self": schema, "oldSelf": None if optional_old else schema}
     for node, message in type_errors(plain.tree, scope):
         raise CelError(f"compilation failed: {_format_error(expression, node.at, message)}")
     result = (_scalar(plain.tree, scope) or plain.result) if plain.result == "dyn" else plain.result
-    plain = compile_expression(rewritten, self_type, old_type)
+    self_type = signature(schema, times_are_text=True)
+    plain = compile_expression(rewritten, self_type, "dyn" if optional_old else self_type)
     timed = list(_time_edits(plain.tree, scope, rewritten))
     if not timed and not optional_old:
         return CompiledRule(plain, plain, result, plain.tree.mentions("oldSelf"))
@@ -149,18 +160,15 @@ def _scalar(node: CelNode, scope: Scope) -> str:
     if node.kind == "literal":
         return node.name
     found = type_of(node, scope)
-    if found is None or found.nullable or found.int_or_string:
+    if found is None or found.type in ("array", "object"):
         return ""
-    named = found.raw.get("format") or ""
-    if found.type == "string" and named in TIMES:
-        return "duration" if named == "duration" else "timestamp"
-    return "bytes" if found.type == "string" and named == "byte" else SCALARS.get(found.type, "")
+    kind = signature(found)
+    return "" if kind == "dyn" else kind
 
 
 def _comparable(operator: str, kinds: list[str]) -> bool:
     left, right = kinds
-    numbers = {"int", "double", "uint"}
-    return left == right or (operator in ORDERED and {left, right} <= numbers)
+    return left == right or (operator in ORDERED and {left, right} <= {"int", "double", "uint"})
 
 
 def _time_edits(node: CelNode, scope: Scope, expression: str) -> Iterator[Edit]:

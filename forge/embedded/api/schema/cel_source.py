@@ -9,6 +9,8 @@ _LITERAL = re.compile(
     | (?P<quote>'''|\"\"\"|'|")(?:\\.|[^\\])*?(?P=quote)""",
     re.VERBOSE | re.DOTALL,
 )
+_ORDERING = re.compile(r"[<>]=?")
+_BRACKET_OR_WEAKER_OPERATOR = re.compile(r"[][(){},:<>]|&&|\|\||[=!]=|(?<!\.)\?|\bin\b")
 _PLACEHOLDER = re.compile(r"\0([0-9]+)\0")
 
 
@@ -29,6 +31,27 @@ def with_code_edited(expression: str, edit: Callable[[str], str]) -> str:
 
     code = edit(_LITERAL.sub(set_aside, expression.replace("\0", "\\x00")))
     return _PLACEHOLDER.sub(lambda found: literals[int(found[1])], code)
+
+
+def with_untyped_bounds(code: str) -> str:
+    """Return *code*, which has no literals, with `dyn()` around the right side of `<`, `<=`, `>` and `>=`."""
+    for operator in reversed(list(_ORDERING.finditer(code))):
+        start = operator.end()
+        end = _end_of_operand(code, start)
+        code = f"{code[:start]} dyn({code[start:end]}) {code[end:]}"
+    return code
+
+
+def _end_of_operand(code: str, start: int) -> int:
+    depth = 0
+    for token in _BRACKET_OR_WEAKER_OPERATOR.finditer(code, start):
+        if token[0] in "([{":
+            depth += 1
+        elif depth == 0:
+            return token.start()
+        elif token[0] in ")]}":
+            depth -= 1
+    return len(code)
 
 
 def outline(code: str) -> str:

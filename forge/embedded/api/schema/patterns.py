@@ -75,6 +75,8 @@ def _translate(pattern: str) -> str:
         piece = token[0]
         if piece == "+" and before in ("*", "+", "?", "}"):
             raise re.error("multiple repeat", pattern, token.start())
+        if piece == "[":
+            raise re.error("unterminated character set", pattern, token.start())
         if token["flags"]:
             flags[-1].append(f"(?{token['flags']}:")
             out.append(flags[-1][-1])

@@ -114,6 +114,25 @@ CASES = [
     *(case(rule, error) for rule, error in ERRORS.items()),
     *(case(rule, optionalOldSelf=True) for rule in TRUE_WITH_OPTIONAL_OLD),
 ]
+DURATION, NUMBER, INTEGER = TEXT | {"format": "duration"}, {"type": "number"}, {"type": "integer"}
+TIME = TEXT | {"format": "date-time"}
+# A field's own rule, with a value that it accepts and one that it refuses.
+ON_A_FIELD = [
+    (DURATION, "self >= duration('1s')", "90s", "10ms"),
+    (DURATION, "self + duration('1s') < duration('1m')", "58s", "59s"),
+    (DURATION, "self.getSeconds() > 60", "2m", "1m"),
+    (TIME, "self > timestamp('2024-01-01T00:00:00Z')", "2025-01-01T00:00:00Z", "2023-01-01T00:00:00Z"),
+    (TEXT | {"format": "date"}, "self.getFullYear() == 2025", "2025-03-01", "2024-03-01"),
+    (LIST | {"items": DURATION}, "self.all(d, d >= duration('1s'))", ["1s", "1h"], ["1s", "1ms"]),
+    (LIST | {"items": DURATION}, "self.size() == 1", ["1s"], []),
+    (MAP | {"additionalProperties": DURATION}, "self.a < duration('1s')", {"a": "1ms"}, {"a": "2s"}),
+    (NUMBER, "self <= 1", 0.5, 1.5),
+    (NUMBER, "0 < self && self <= 1u", 1, 0),
+    (NUMBER, "self * 2.0 > 1", 1, 0.25),
+    (INTEGER, "self >= 1.5", 2, 1),
+    (NUMBER, "(self > 1 ? '<' : 'b') == '<' && self<=[1, 3][1] - 1 != false", 2, 2.5),
+    (LIST | {"items": NUMBER}, "self.all(n, n < 1) && self.size() > 0.5", [0.5], []),
+]
 
 
 @needs_cel
@@ -123,6 +142,36 @@ def test_the_verdict_of_the_embedded_api(schema, refusals):
         causes = validate({"spec": NEW}, parse(schema), {"spec": OLD})
     assert [cause.message.removeprefix('Invalid value: "object": ') for cause in causes] == refusals
     assert warnings == []
+
+
+@needs_cel
+@pytest.mark.parametrize(("field", "rule", "good", "bad"), ON_A_FIELD, ids=[row[1] for row in ON_A_FIELD])
+def test_the_rule_of_a_time_or_a_number(field, rule, good, bad):
+    field = field | {"x-kubernetes-validations": [{"rule": rule, "message": "rule"}]}
+    schema = parse({"type": "object", "properties": {"value": field}})
+    with collecting_skipped_rules() as warnings:
+        assert validate({"value": good}, schema) == []
+        (cause,) = validate({"value": bad}, schema)
+    assert (cause.message.endswith(": rule"), warnings) == (True, [])
+
+
+@pytest.mark.apiserver
+def test_kubernetes_judges_times_and_numbers_alike(control_plane):
+    def create(document):
+        return control_plane.run("kubectl", "create", "-f", "-", stdin=json.dumps(document))
+
+    fields, good_values, bad_values = {}, {}, {}
+    for number, (field, rule, good, bad) in enumerate(ON_A_FIELD):
+        name = f"case{number}"
+        fields[name] = field | {"x-kubernetes-validations": [{"rule": rule, "message": "rule"}]}
+        good_values[name], bad_values[name] = good, bad
+    create(definition("bounds", "Bound", {"type": "object", "properties": fields}))
+    control_plane.run("kubectl", "wait", "--for=condition=Established", "crd/bounds.lab.test")
+    head = {"apiVersion": "lab.test/v1", "kind": "Bound", "metadata": {"generateName": "b"}}
+    create(head | good_values)
+    with pytest.raises(AssertionError) as refused:
+        create(head | bad_values)
+    assert sorted(re.findall(r"\* (case\d+): Invalid value.*: rule", str(refused.value))) == sorted(fields)
 
 
 @pytest.mark.apiserver
