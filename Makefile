@@ -22,7 +22,7 @@ unexport PYTHONDONTWRITEBYTECODE
 unexport PYTHONUNBUFFERED
 
 .DEFAULT_GOAL := help
-.PHONY: no-python help lab lab-down image lock compiled test-tools real-tools test test-slow test-real test-readme test-newest test-floors test-compiled test-long test-real-long coverage mutants lint docs site format bench bench-edge oracle clean
+.PHONY: no-python help lab lab-down image lock compiled test-tools real-tools test test-slow test-real test-readme test-oldest test-floors test-compiled test-long test-real-long coverage mutants lint docs site format bench bench-edge oracle clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -118,19 +118,20 @@ test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm, lla
 test-readme: real-tools ## follow the README as another user, on the newest versions that we declare (as root)
 	$(UV_ENV) $(PYTEST) -m 'not long' tests/real/walk_readme.py
 
-NEWEST := $(VENV)/newest
-NEWEST_PYTHON ?= python3.15
-ON_NEWEST := tests/forge/embedded/api/schema tests/forge/embedded/test_cel_engines.py tests/grid/crd \
+OLDEST := $(VENV)/oldest
+OLDEST_PYTHON ?= python3.14
+ON_OLDEST := tests/forge/embedded/api/schema tests/forge/embedded/test_cel_engines.py tests/forge/embedded/test_upgrade.py \
+  tests/grid/crd tests/grid/deploy/test_deploy.py \
   tests/forge/cli tests/forge/labs/commands/test_every_command.py 'tests/e2e/test_grid_edge.py::test_scenario_passes[failover]'
 
-test-newest: $(TOOLS) ## run the tests of CEL rules and of Forge's commands, and one failover, on Python 3.15
-	$(MAKE) VENV=$(NEWEST) PYTHON=$(NEWEST_PYTHON) $(NEWEST)/.tools
-	$(NEWEST)/bin/python -m tests.run $(ARGS) -q $(PARALLEL) -m 'not (long or $(REAL))' $(ON_NEWEST)
+test-oldest: ## run the tests of CEL rules and of Forge's commands, and one failover, on Python 3.14
+	$(MAKE) VENV=$(OLDEST) PYTHON=$(OLDEST_PYTHON) $(OLDEST)/.tools
+	$(OLDEST)/bin/python -m tests.run $(ARGS) -q $(PARALLEL) -m 'not (long or $(REAL))' $(ON_OLDEST)
 
 FLOORS := $(VENV)/floors
 
-test-floors: $(TOOLS) ## run test with the lowest declared version of each dependency
-	$(MAKE) VENV=$(FLOORS) PYTHON=$(BIN)/python $(FLOORS)/.tools
+test-floors: $(TOOLS) ## run test with the lowest declared version of each dependency, on Python 3.14
+	$(MAKE) VENV=$(FLOORS) PYTHON=$(OLDEST_PYTHON) $(FLOORS)/.tools
 	$(UV_ENV) $(BIN)/uv pip compile --quiet --python $(FLOORS) --resolution lowest-direct pyproject.toml >$(FLOORS)/lowest.txt
 	$(UV_ENV) $(BIN)/uv pip install --quiet --python $(FLOORS) -r $(FLOORS)/lowest.txt
 	$(MAKE) VENV=$(FLOORS) test

@@ -16,15 +16,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test, slow, newest, real]
+        stage: [lint, test, slow, oldest, real]
     with:
       stage: ${{ matrix.stage }}
-      python: "3.14"
-  newest-python:
-    uses: ./.github/workflows/stage.yml
-    with:
-      stage: test
-      python: "3.15"
   nightly:
     if: github.event_name == 'schedule'
     uses: ./.github/workflows/long.yml

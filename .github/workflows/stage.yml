@@ -10,9 +10,6 @@ on:
         description: The parts of a long stage; all if empty
         type: string
         default: ""
-      python:
-        type: string
-        required: true
 permissions:
   contents: read
 jobs:
@@ -21,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ endsWith(inputs.stage, 'long') && 300 || 60 }}
     container:
-      image: python:${{ inputs.python }}-bookworm
+      image: python:3.15-bookworm  # .ci/run adds 3.14 where a stage needs it
       options: --privileged --cgroupns host --init --volume /tmp
     env:
       STAGE: ${{ inputs.stage }}
@@ -29,15 +26,15 @@ jobs:
       PRAXIS_TEST_REPEAT_PERCENT: ${{ github.event_name == 'schedule' && '100' || '10' }}
       PRAXIS_TEST_RETRY: ${{ github.ref_type == 'tag' && '0' || '1' }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0  # the compatibility tests run each release
-      - uses: mamba-org/setup-micromamba@v2
-      - uses: actions/cache@v4
+      - uses: mamba-org/setup-micromamba@v3
+      - uses: actions/cache@v6
         with:
           path: |
             ~/.cache/praxis-grid
             ~/.cache/uv
-          key: ${{ inputs.python }}-${{ inputs.stage }}-${{ hashFiles('requirements/*.txt', 'tests/kind/**') }}
+          key: ${{ inputs.stage }}-${{ hashFiles('requirements/*.txt', 'tests/kind/**') }}
       - run: git config --global --add safe.directory "$PWD"
       - run: .ci/run "$STAGE"

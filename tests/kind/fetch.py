@@ -3,7 +3,8 @@
 The part `basic` stops at those of `make test-slow`, and `kubernetes` after Kubernetes' own.
 `long` adds those of `make test-real-long`.
 
-Nothing installed on the machine changes. apt runs with private state on the machine's mirror and checks
+Only a Python for other users goes into /var/cache. Nothing installed on the machine changes.
+apt runs with private state on the machine's mirror and checks
 signatures as usual. Single binaries are moved into place by rename, so concurrent runs are safe.
 """
 
@@ -50,6 +51,7 @@ MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 _CONVERTER = Path(__file__).parents[1] / "real" / "convert_model.py"
 _CONVERTER_NEEDS = ("gguf==0.17.1", "huggingface-hub==0.36.*", "safetensors==0.6.*")
 _KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
+_SHARED_CACHE = Path("/var/cache/praxis-grid")
 _TIMEOUT_S = 300.0
 
 
@@ -172,6 +174,11 @@ def compose() -> Path:
     return (
         _from_conda(_caches() / "compose" / COMPOSE, f"docker-compose={COMPOSE}") / "bin" / "docker-compose"
     )
+
+
+def python_for_all_users(version: str = f"{sys.version_info[0]}.{sys.version_info[1]}") -> Path:
+    """Return a Python that other users can run, unlike one in root's home. Needs root. Raises CannotFetch."""
+    return _from_conda(_SHARED_CACHE / "python" / version, f"python={version}") / "bin" / "python"
 
 
 def caddy() -> Path:
@@ -391,6 +398,7 @@ def main() -> int:
         for suite in SUITES:
             _say(suite, binary := kind(suite), run([str(binary), "version"]))
         _say("docker", binary := docker() / "dockerd", run([str(binary), "--version"]))
+        sys.stdout.write(f"python: {python_for_all_users()}\n")
         sys.stdout.write(f"helm 3: {unsupported() or helm_3()}\n")
         sys.stdout.write(f"registry: {registry()}\n")
         sys.stdout.write(f"podman: {unsupported() or podman()}\n")

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pip
-import pytest
 
+from tests.kind import fetch
 from tests.kit import wheelhouse
 from tests.kit.guides import shell
 from tests.test_hatch_build import build
@@ -42,11 +42,7 @@ class User:
 
 @contextmanager
 def installed(runtime: str) -> Iterator[User]:
-    python = Path(sys.executable).resolve()
-    if os.geteuid() == 0:
-        python = Path("/usr/bin", python.name)  # root's own Python may be in its home directory
-    if not python.exists():
-        pytest.skip(f"this machine has no {python} for other users")
+    python = fetch.python_for_all_users() if os.geteuid() == 0 else Path(sys.executable).resolve()
     with tempfile.TemporaryDirectory(prefix="praxis-home-") as home:  # others cannot enter tmp_path
         env = {"HOME": home, "PATH": f"{home}/venv/bin:{os.defpath}", "FORGE_RUNTIME": runtime}
         user = User(Path(home), env | {"US_PORT": "0", "EU_PORT": "0"})

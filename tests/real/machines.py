@@ -132,8 +132,8 @@ def _own_cgroup():
 
 def _skip_unless_possible():
     if os.geteuid() != 0 or shell("ip route show default"):
-        pytest.skip("this machine's own network is not for this test: run it as root, in tests/real/isolated")
+        pytest.skip("this test changes the network: run it as root, in tests/real/isolated")
     argv = [*_AS_USER, sys.executable, "-P", "-c", "import grid"]
     is_in_a_home = Path(sys.executable).is_relative_to("/home")
     if is_in_a_home or subprocess.run(argv, check=False, capture_output=True).returncode:
-        pytest.skip("this machine has the project in a home folder, which other users cannot use")
+        pytest.skip("other users cannot use the project: move it out of the home folder")

@@ -31,13 +31,10 @@ def block(language, marker):
 
 
 def install(home, python, resolution):
-    """Both the Python and its packages are copies, because the user cannot read root's caches."""
-    fetch.run(
-        ["micromamba", "create", "-y", "-q", "-p", f"{home}/python", "-c", "conda-forge", f"python={python}"]
-    )
+    """The packages are copies, because the user cannot read root's caches."""
     assert build(home, "0").returncode == 0
     uv = [str(Path(sys.executable).with_name("uv")), "--quiet"]
-    fetch.run([*uv, "venv", f"--python={home}/python/bin/python", f"{home}/venv"])
+    fetch.run([*uv, "venv", f"--python={fetch.python_for_all_users(python)}", f"{home}/venv"])
     wanted = [*map(str, home.glob("*.whl")), *PROJECT["dependencies"], "pytest>=8"]
     fetch.run(
         [

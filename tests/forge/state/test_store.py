@@ -122,12 +122,16 @@ def test_a_full_disk_leaves_the_file_as_it_was(store: StateStore) -> None:
     ]
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="this machine's user is root, who may write anywhere")
 def test_a_permission_error_is_reported(store: StateStore) -> None:
     store.write(STATE)
     store.directory.chmod(0o500)
-    with pytest.raises(ForgeError) as raised:
-        store.write(STATE)
+    user = os.geteuid()
+    os.seteuid(user or 1)  # root may write anywhere
+    try:
+        with pytest.raises(ForgeError) as raised:
+            store.write(STATE)
+    finally:
+        os.seteuid(user)
     assert raised.value.code == "FG0203"
 
 

@@ -19,7 +19,6 @@ def _module(name: str) -> Any:
     return importlib.import_module(f"kubernetes.{name}")
 
 
-pytest.importorskip("kubernetes.aio.watch", reason="this machine has a `kubernetes` package older than 37")
 client, config, watch, dynamic = (_module(n) for n in ("client", "config", "watch", "dynamic"))
 aio_client, aio_config, aio_watch = (_module(f"aio.{n}") for n in ("client", "config", "watch"))
 aio_dynamic, election = _module("aio.dynamic"), _module("aio.leaderelection.leaderelection")

@@ -4,12 +4,10 @@ import json
 import re
 import socket
 from collections.abc import Iterator
-from importlib.metadata import version
 from typing import Any
 
 import httpx
 import pytest
-from packaging.version import Version
 
 from tests.forge.kit.embedded_cluster import MERGE, EmbeddedCluster, config_map, definition
 
@@ -215,14 +213,7 @@ def test_a_reader_that_pauses_misses_nothing(cluster: EmbeddedCluster) -> None:
         pytest.param(b"FROB / HTTP/1.1\r\nHost: a\r\n\r\n", id="a method nobody knows"),
         pytest.param(b"\x00\xff\r\n\r\n", id="no HTTP at all"),
         pytest.param(b"GET / HTTP/1.1\r\nbad header\r\n\r\n", id="a header that is none"),
-        pytest.param(
-            b"GET /" + b"a" * 70_000 + b" HTTP/1.1\r\nHost: a\r\n\r\n",
-            id="a line without end",
-            marks=pytest.mark.skipif(
-                Version(version("aiohttp")) < Version("3.14.1"),
-                reason="this machine's aiohttp limits only a line that arrives in one piece",
-            ),
-        ),
+        pytest.param(b"GET /" + b"a" * 70_000 + b" HTTP/1.1\r\nHost: a\r\n\r\n", id="a line without end"),
         pytest.param(
             b"POST / HTTP/1.1\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", id="two lengths"
         ),
