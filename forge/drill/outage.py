@@ -174,6 +174,7 @@ class OutageRun:
             damage=damage,
             possible_jobs=self._possible_jobs(damage, [one.name for one in ailing]),
             failed_for_s=max([0.0, *(one.at - self._restored_at for one in failures)]),
+            failing_caller=self._graph.only_way_to(self._target.part.service) if failures else "",
             outage=self._outage,
             fails_after_reconnecting=bool(damage) and not exited and not is_anyone_away,
             changed_addresses=self._changed_addresses(),

@@ -49,6 +49,7 @@ class PairResult(Frozen):
         doubt: Set if the pair is not judged because of what the caller itself did.
         absent_replicas: The caller's replicas that did not connect after the outage.
         ends_with_error: The caller's last log line is a connection error, which `errors` has.
+        had_failures: The drill's requests failed through this caller, so it did more than reconnect.
     """
 
     caller: str
@@ -64,6 +65,7 @@ class PairResult(Frozen):
     doubt: Doubt | None = None
     absent_replicas: tuple[str, ...] = ()
     ends_with_error: bool = False
+    had_failures: bool = False
 
     def __str__(self) -> str:
         return f"{shown_name(self.caller)} -> {self.dependency}"
@@ -71,6 +73,11 @@ class PairResult(Frozen):
     @property
     def key(self) -> tuple[str, str]:
         return self.caller, self.dependency
+
+    @property
+    def verb(self) -> str:
+        """What the text of a report says of a caller that has come back."""
+        return "recovered" if self.had_failures else "reconnected"
 
     @property
     def is_in_doubt(self) -> bool:

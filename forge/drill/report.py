@@ -21,7 +21,6 @@ from forge.fault_run.wording import printable
 from forge.render.style import Style
 
 _RESULTS = {
-    Outcome.RECOVERED: "recovered",
     Outcome.BROKEN: "still broken",
     Outcome.SKIPPED: "skipped",
     Outcome.NOT_JUDGED: "not judged",
@@ -56,12 +55,24 @@ def _callers(target: Target) -> str:
 
 
 def _result(row: TargetResult) -> str:
-    if row.outcome is Outcome.RECOVERED and row.recovered_after_s >= _NOTICEABLE_S:
-        return f"recovered after {row.recovered_after_s:.0f} s"
+    if row.outcome is Outcome.RECOVERED:
+        return _how_callers_came_back(row)
     if row.outcome is Outcome.NOT_JUDGED and row.doubts:
         doubts = [f"{shown_name(pair.caller)} {doubt_text(pair)}" for pair in row.doubts]
         return ", ".join(dict.fromkeys(doubts))
     return _RESULTS[row.outcome]
+
+
+def _how_callers_came_back(row: TargetResult) -> str:
+    back = [pair for pair in row.pairs if pair.outcome is PairOutcome.RECOVERED]
+    delay = f" after {row.recovered_after_s:.0f} s" if row.recovered_after_s >= _NOTICEABLE_S else ""
+    if all(pair.had_failures for pair in back):
+        return f"recovered{delay}"
+    if not any(pair.had_failures for pair in back):
+        return f"reconnected, and requests succeeded{delay}" if delay else "reconnected"
+    return ", ".join(
+        f"{shown_name(pair.caller)} {pair.verb}{delay if pair.had_failures else ''}" for pair in back
+    )
 
 
 def _notes(row: TargetResult) -> list[str]:

@@ -11,7 +11,6 @@ from forge.fault_run.wording import printable
 from forge.plan.faults.calls import HOST
 
 _LISTS = {
-    "Recovered": (PairOutcome.RECOVERED,),
     "Did not recover": (PairOutcome.BROKEN,),
     "Not shown to recover": (PairOutcome.DID_NOT_RECONNECT, PairOutcome.WENT_QUIET, PairOutcome.NOT_JUDGED),
 }
@@ -147,6 +146,11 @@ def _indented(details: Iterable[str]) -> list[str]:
 
 def _closing_lists(result: DrillResult) -> Iterator[str]:
     pairs = result.pairs
+    for verb in ("recovered", "reconnected"):
+        if listed := [
+            str(pair) for pair in pairs if pair.outcome is PairOutcome.RECOVERED and pair.verb == verb
+        ]:
+            yield f"{verb.capitalize()}: {', '.join(listed)}."
     for title, outcomes in _LISTS.items():
         if listed := [str(pair) for pair in pairs if pair.outcome in outcomes]:
             yield f"{title}: {', '.join(listed)}."
@@ -178,7 +182,9 @@ def verdict_line(result: DrillResult) -> str:
         return f"{outcomes.count(Outcome.BROKEN)} of {judged} drilled targets left something broken."
     if not result.passes:
         return "Recovery was not shown for every target, so there is no verdict."
-    return f"The tested callers recovered by themselves. {_scope_of_a_pass(result)}"
+    verbs = {pair.verb for pair in result.pairs if pair.outcome is PairOutcome.RECOVERED}
+    came_back = " or ".join(sorted(verbs, reverse=True))
+    return f"The tested callers {came_back} by themselves. {_scope_of_a_pass(result)}"
 
 
 def _scope_of_a_pass(result: DrillResult) -> str:

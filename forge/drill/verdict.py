@@ -83,6 +83,7 @@ class Round(Frozen):
         is_cured: That search's restarts have made the system work again.
         unobserved: Why the calls to the target could not be seen in the end, or an empty string.
         failed_for_s: For how long requests kept failing after the restore.
+        failing_caller: The caller through which requests failed during the outage, if that is known.
         fails_after_reconnecting: The damage remained although nothing had exited, and each caller was back.
         changed_addresses: A sentence for each address and published port that a stop has changed.
     """
@@ -100,6 +101,7 @@ class Round(Frozen):
     outage: Outage = Outage.REFUSAL
     fails_after_reconnecting: bool = False
     changed_addresses: Sequence[str] = ()
+    failing_caller: str = ""
 
 
 def why_no_verdict(seen: Round) -> str:
@@ -186,6 +188,7 @@ def _pairs(
     # A caller that stayed away has no connection left to lose, so a later outage cannot clear it.
     pairs = {pair.key: pair for pair in so_far.doubts}
     recovered = {pair.caller for pair in so_far.pairs if pair.outcome is PairOutcome.RECOVERED}
+    failed = {seen.failing_caller, *(pair.caller for pair in so_far.pairs if pair.had_failures)}
     had_connections = {pair.key: pair.had_connections for pair in so_far.pairs}
     for caller in sorted(seen.callers, key=lambda one: one.dependency != dependency):
         outcome, detail = _outcome(caller, seen, affected, is_judged=is_judged)
@@ -211,6 +214,7 @@ def _pairs(
             doubt=_doubt(caller, outcome) if is_judged else None,
             absent_replicas=caller.absent_replicas,
             ends_with_error=caller.ends_with_error,
+            had_failures=caller.name in failed,
         )
         if pair.key not in pairs or outcome is PairOutcome.BROKEN:
             pairs[pair.key] = pair

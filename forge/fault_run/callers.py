@@ -92,6 +92,15 @@ class CallGraph(Frozen):
         names = [call.caller for call in self.calls if self.service_of(call.callee) == service]
         return [caller for caller in self.services_of(names) if caller != service]
 
+    def only_way_to(self, service: str) -> str:
+        """Return the one caller through which a request can reach a service, or "" if there are several.
+
+        Beside a caller that listens on a port, a worker is not taken to serve requests.
+        """
+        callers = self.callers(service)
+        serving = [caller for caller in callers if caller in self.services_of(self.listeners)] or callers
+        return serving[0] if len(serving) == 1 and serving != [HOST] else ""
+
     def callers_as_host(self, service: str) -> set[str]:
         """Return the callers of a service that a fault sees as this machine, including HOST itself."""
         calls = [call for call in self.calls if call in self.as_host or call.caller == HOST]

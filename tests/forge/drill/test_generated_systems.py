@@ -11,7 +11,7 @@ from tests.forge.kit.drilled import drill
 from tests.forge.kit.sweeps import embedded_lab
 from tests.kit.repeats import some_of
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.slow
 
 
 def assert_right_verdict(forge, system):
@@ -23,17 +23,29 @@ def assert_right_verdict(forge, system):
         missed = [pair for pair in report["pairs"] if pair["outcome"] not in ("recovered", "not-tested")]
         assert {(pair["caller"], pair["dependency"]) for pair in missed} <= system.doubtful_pairs, output
         assert report["passed"] or missed, output
+    return report
 
 
-@pytest.mark.parametrize("seed", some_of(range(40)))
-def test_processes(tmp_path, seed):
+def drill_processes(folder, seed):
     system = draw_system(seed)
     spec = {"services": generated_systems.lab_services(system)}
-    with embedded_lab(tmp_path / "lab", spec, {"program.py": SOURCE}) as forge:
+    with embedded_lab(folder / "lab", spec, {"program.py": SOURCE}) as forge:
         forge("up")
-        assert_right_verdict(forge, system)
+        return assert_right_verdict(forge, system)
 
 
+def test_a_worker_that_exits_gets_a_finding_and_not_only_a_doubt(tmp_path):
+    (target,) = drill_processes(tmp_path, seed=1)["targets"]
+    assert (target["outcome"], [one["service"] for one in target["findings"]]) == ("broken", ["mailer"])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", some_of([0, *range(2, 40)]))
+def test_processes(tmp_path, seed):
+    drill_processes(tmp_path, seed)
+
+
+@pytest.mark.long
 @pytest.mark.docker
 @pytest.mark.parametrize("seed", some_of(range(20)))
 def test_a_compose_project(attached, seed):  # noqa: F811

@@ -6,10 +6,11 @@ from dataclasses import replace
 import pytest
 
 from forge.drill.outcomes import DrillResult, Finding, Outage
-from forge.drill.report import drill_json, junit_xml
+from forge.drill.report import Table, drill_json, junit_xml
 from forge.drill.summary import opening_lines, summary_lines
 from forge.drill.targets import choose_targets
 from forge.drill.verdict import Round
+from forge.render.style import Style
 from tests.forge.drill.test_verdict import (
     AWAY,
     BACK,
@@ -37,9 +38,34 @@ def said(result):
     return "\n".join(summary_lines(result))
 
 
+@pytest.mark.parametrize(
+    ("failing", "result", "lists", "verdict"),
+    [
+        ("", "reconnected", ["Reconnected: web -> db, worker -> db."], "reconnected"),
+        (
+            "web",
+            "web recovered, worker reconnected",
+            ["Recovered: web -> db.", "Reconnected: worker -> db."],
+            "recovered or reconnected",
+        ),
+    ],
+)
+def test_only_a_caller_whose_requests_failed_has_recovered(failing, result, lists, verdict):
+    found = drilled(Round([WEB, BACK], failing_caller=failing))
+    (row,) = found.rows
+    assert next(Table([row.target], Style()).lines(row)).endswith(f"  {result}")
+    assert said(found).splitlines()[: len(lists)] == lists
+    assert f"The tested callers {verdict} by themselves." in said(found)
+    assert [pair["outcome"] for pair in drill_json(found)["pairs"] if pair["dependency"] == "db"] == [
+        "recovered"
+    ] * 2
+
+
 def test_a_pass_lists_what_it_has_not_tested():
     assert said(
-        drilled(Round([WEB, OCCASIONAL]), clusters=["dev"], command_for_stops="drill --stop")
+        drilled(
+            Round([WEB, OCCASIONAL], failing_caller="web"), clusters=["dev"], command_for_stops="drill --stop"
+        )
     ).splitlines() == [
         "Recovered: web -> db.",
         "Not tested: web -> cache (never called; use a --url or a --command that needs it).",
