@@ -23,10 +23,17 @@ _DEFAULT_SNAPSHOTTER = "overlayfs"
 _SNAPSHOTTER_TABLES = (("io.containerd.grpc.v1.cri", "containerd"), ("io.containerd.cri.v1.images", None))
 """The TOML tables that hold the `snapshotter` setting, in versions 2 and 3 of containerd's config.toml."""
 
-_THEN_LIST = '"$@" >&2 && crictl images -o json'
+_CHOOSE_CLIENT = """
+[ "$1" = overlayfs ] || in_client=$(ctr images "$2" --help | grep -ow -m1 -e --local)
+"""
+"""Sets `in_client` to the flag with which `ctr` unpacks an image itself, if it needs and has that flag.
+
+containerd 2's transfer service is faster, but unpacks only for overlayfs unless it is configured otherwise.
+"""
+_IMPORT = 'shift 2; "$@" $in_client - >&2 && crictl images -o json'
 _PULL = """
-ctr --namespace=k8s.io images pull --plain-http "--snapshotter=$1" "$2" >/dev/null &&
-ctr --namespace=k8s.io images tag --force "$2" "$3" >&2 && crictl images -o json
+ctr --namespace=k8s.io images pull --plain-http $in_client "--snapshotter=$1" "$3" >/dev/null &&
+ctr --namespace=k8s.io images tag --force "$3" "$4" >&2 && crictl images -o json
 """
 _INSPECT = "crictl images -o json && containerd config dump && ctr --namespace=k8s.io content ls --quiet"
 _BLOB = re.compile(r"^sha256:[0-9a-f]{64}$", re.MULTILINE)
@@ -65,7 +72,7 @@ def pull(
 
     Returns the node's image ids by reference, or an empty dict if cancelled.
     """
-    argv = ("sh", "-c", _PULL, "sh", snapshotter, source, qualify(reference))
+    argv = ("sh", "-c", _CHOOSE_CLIENT + _PULL, "sh", snapshotter, "pull", source, qualify(reference))
     return _images_after(engine.exec(node.id, argv, math.inf, cancel=cancel), reference, node)
 
 
@@ -76,16 +83,17 @@ def import_archive(
 
     Returns the node's image ids by reference, or an empty dict if cancelled.
     """
-    argv = ("sh", "-c", _THEN_LIST, "sh", *import_command(reference, snapshotter))
+    command = import_command(reference, snapshotter)
+    argv = ("sh", "-c", _CHOOSE_CLIENT + _IMPORT, "sh", snapshotter, "import", *command)
     return _images_after(engine.exec(node.id, argv, math.inf, stdin=archive, cancel=cancel), reference, node)
 
 
 def import_command(reference: str, snapshotter: str = _DEFAULT_SNAPSHOTTER) -> tuple[str, ...]:
-    """Return the `ctr images import` command with which a node reads an image archive from stdin."""
+    """Return the `ctr images import` command for an image's archive, without the archive's path."""
     # An archive has no name for an image that was saved by digest, and often not even that digest.
     # `--digests` is left out: containerd 2.3 would add a name under which its CRI cannot find the image.
     naming = [f"--index-name={qualify(reference)}"] if "@" in reference else []
-    return ("ctr", "--namespace=k8s.io", "images", "import", f"--snapshotter={snapshotter}", *naming, "-")
+    return ("ctr", "--namespace=k8s.io", "images", "import", f"--snapshotter={snapshotter}", *naming)
 
 
 def _images_after(output: CommandOutput, reference: str, node: Node) -> dict[str, str]:

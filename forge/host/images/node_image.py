@@ -108,7 +108,7 @@ def build(
             _run(engine, container, ("sh", "-c", _START_CONTAINERD), cancel)
             for reference, archive in archives.items():
                 progress(f"unpacking {reference}")
-                _run(engine, container, kind_nodes.import_command(reference), cancel, archive)
+                _run(engine, container, (*kind_nodes.import_command(reference), "-"), cancel, archive)
             progress("storing the node image")
             _run(engine, container, ("sh", "-c", _PACK, "sh", _BOOT), cancel)
             flags = [*_changes(config, records), f"--message={COMMENT}{' '.join(archives)}"]
