@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from pydantic.alias_generators import to_camel
 from pydantic.json_schema import GenerateJsonSchema
 
 import pytest_praxis_forge as plugin
@@ -28,6 +27,7 @@ from forge.cli.main import app
 from forge.cli.options import GLOBAL_FLAGS
 from forge.spec.schema import schema as forge_schema
 from forge.spec.steps import STEP_TYPES
+from forge.stack.step import BaseStep
 from grid.admin.main import main as admin_main
 from grid.contract import inference
 from grid.crd import schema as crd_schema
@@ -256,7 +256,7 @@ def forge_yaml():
     for name, title in titles.items():
         text = nodes[name].get("description")
         if templated := templated_fields.get(name):
-            text += f" Templates work in {', '.join(f'`{to_camel(field)}`' for field in templated)}."
+            text += f" Templates work in {', '.join(f'`{BaseStep.key_of(field)}`' for field in templated)}."
         rows = fields(nodes[name], {}, linked=schema["$defs"])
         if name == "Reuse":  # alternatives, of which each requires its own key
             rows = [(key, kind, "", about) for key, kind, _, about in rows]

@@ -158,6 +158,7 @@ class LocatedLab(Frozen):
             name=overrides.name,
             read_compose=read_compose,
             choice=ComposeChoice(overrides.compose, on_demand),
+            is_for_teardown=self.is_for_teardown,
         )
         if self.options.compose != NO_FLAGS and not loaded.compose_projects:
             what = f"{as_arguments(overrides.compose)[0]} needs a lab that includes a Compose file"

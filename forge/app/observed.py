@@ -238,7 +238,7 @@ def _observe_contents(
     # A record with another id is from an earlier cluster of this name.
     current = {key: record for key, record in records.items() if record.id == cluster.id}
     # `check_drift` returns the records, with an empty fingerprint for each whose objects have changed.
-    changed: dict[Key, str] = {}
+    changed: dict[Key, Detail] = {}
     images = in_background(lambda: _observe_node_images(live_state, resource, loads_by_image))
     checked = dict(
         check_drift(
@@ -254,7 +254,7 @@ def _observe_contents(
     )
     seen = dict(images.result())
     for key, record in checked.items():
-        seen[key] = from_record(live_state, key, record, changed.get(key, ""))
+        seen[key] = from_record(live_state, key, record, changed.get(key))
         if key in desired:
             seen[key] = _with_drift(seen[key], desired[key], live_state.lab)
     if not any(_affects(fault, name) for fault in live_state.faults):
@@ -320,7 +320,9 @@ def _observe_node_images(
     }
 
 
-def from_record(live_state: ObservedState, key: Key, record: Recorded, drift: str = "") -> Observed:
+def from_record(
+    live_state: ObservedState, key: Key, record: Recorded, drift: Detail | None = None
+) -> Observed:
     """Return the observed state of a resource that is known only from its record, such as a step.
 
     The resource is broken if its last apply did not finish, if it has expired or is pending, or if the
@@ -334,7 +336,7 @@ def from_record(live_state: ObservedState, key: Key, record: Recorded, drift: st
     elif record.pending:
         detail = Detail(Mark.PENDING)
     elif not record.fingerprint:
-        detail = reported(drift, otherwise=Mark.MODIFIED)
+        detail = drift or Detail(Mark.MODIFIED)
     return Observed(
         key,
         live_state.owner,

@@ -31,7 +31,7 @@ from forge.plan.reports.status import (
     resource_status,
     with_unfinished_run,
 )
-from forge.plan.resources import ForwardResource
+from forge.plan.resources import ForwardResource, StepResource
 from forge.plan.restarts.planning import JobRepeats, RestartTrigger
 from forge.plan.values import Allocation, Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
@@ -111,6 +111,7 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
             desired = jobs.spared(JobRepeats.FOR_ITS_OWN_FILES)
         triggers = RestartTracker(lab.state_dir, live_state, desired, clusters, observed).triggers()
         rows = tuple(_with_changed_inputs(one, triggers) for one in rows)
+        rows = tuple(_with_missing_sources(one, live, adapters) for one in rows)
     last = state.last_operation
     if last is not None:
         is_locked = last.outcome == "running" and current_holder(lab.state_dir) is not None
@@ -216,6 +217,23 @@ def _attached_state(lab: LocatedLab, resources: dict[Key, Desired]) -> DesiredSt
 def _with_changed_inputs(resource: ResourceStatus, triggers: list[RestartTrigger]) -> ResourceStatus:
     drift = dict.fromkeys(t.drift for t in triggers if t.key == resource.key and t.changed)
     return replace(resource, drift=(*resource.drift, *drift))
+
+
+def _with_missing_sources(
+    row: ResourceStatus, live: Mapping[Key, Observed], adapters: LabAdapters
+) -> ResourceStatus:
+    """Add a remark to a step that has copied an object, if that object is gone."""
+    if row.live is None or row.desired is None or not isinstance(row.desired.resource, StepResource):
+        return row
+    for leaf in row.desired.resource.step.leaves():
+        origin = leaf.copied_from()
+        cluster = live.get(Key("cluster", origin.cluster or str(row.key.cluster))) if origin else None
+        if cluster is not None and cluster.phase is not Phase.RUNNING:
+            return row
+    with IMPORT_LOCK:
+        from forge.stack.changes.step_drift import remarks_on_copies
+
+    return replace(row, remarks=(*row.remarks, *remarks_on_copies(row.desired.resource, adapters)))
 
 
 def _judge_workloads(

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -34,7 +35,9 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
 from forge.plan.restarts.planning import JobRepeats
 from forge.plan.runtimes import traits_of
+from forge.plan.unsettled import ran_a_step, unsettled_steps
 from forge.plan.values import Key, Owner, Plan, Verb
+from forge.render.causes import unsettled_text
 from forge.state.model import State
 from forge.state.overrides import restore_after_tests, save_before_tests
 from forge.state.tested import is_used_by_tests
@@ -42,6 +45,7 @@ from forge.threads import IMPORT_LOCK
 
 _MAX_REPAIRS = 2
 RUN = "run"
+_PARTIAL_UP = "a partial up"
 _TAKES_PORTS = (Verb.CREATE, Verb.START, Verb.REPLACE)
 
 
@@ -215,11 +219,17 @@ def up(
     if command in (UP, UP_SERVICES, TEST):
         reject_project_variable(lab)
     if request.only and command == UP:
-        command = "a partial up"
+        command = _PARTIAL_UP
     request = _for_command(lab, request, command)
     name = _lock_name(lab)
     is_whole = not request.only
-    with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set, if_suspended=is_whole):
+    with lab.locked(
+        name,
+        f"praxis-forge {_as_typed(command, request)}",
+        listener.note,
+        cancel.is_set,
+        if_suspended=is_whole,
+    ):
         resume_if_suspended(lab, listener.note, cancel, request)
         state = lab.store.read_or_new(name)
         had_own_volumes = bool(state.test_suffix)
@@ -230,7 +240,34 @@ def up(
             restore_after_tests(lab.state_dir)
         prepared = _prepare_command(lab, state, listener.note, request, pull=cancel)
         first = _apply(prepared, listener, cancel, request, command)
-        return _repair(prepared, first, listener, cancel, request, command) if is_whole else first
+        if not is_whole:
+            return first
+        # The flags were meant for the first plan, which is the one that the user could review.
+        request = replace(request, replace=(), rebuild=False, repeats_one_offs=False, deletes_data=False)
+        applied, outcome = _repair(prepared, first, listener, cancel, request, command)
+        if command in (UP, TEST) and outcome.is_complete and ran_a_step(applied):
+            _warn_of_unsettled_steps(prepared.lab, listener.note, request)
+        return applied, outcome
+
+
+def _warn_of_unsettled_steps(lab: LocatedLab, note: Callable[[str], None], request: RunOptions) -> None:
+    """Plan once more, and warn of each step that `status` will report.
+
+    Nothing is repaired: whoever has overwritten a file or a field would do so again. And `up` has done its
+    work, even if forge.yaml has been saved half-written meanwhile.
+    """
+    lab = replace(lab, on_read=lambda _: None)  # a watcher must not take a newly saved file for applied
+    with suppress(ForgeError):
+        plan = _prepare(lab, lab.store.read(), lambda _: None, replace(request, known_state=None)).plan
+        for change in unsettled_steps(plan):
+            note(WarningNote(unsettled_text(change)))
+
+
+def _as_typed(command: str, request: RunOptions) -> str:
+    """Return a command's name for the page and for other commands that wait for it."""
+    if command in (UP_SERVICES, _PARTIAL_UP):
+        return " ".join([UP, *(key.name for key in request.only)])
+    return command
 
 
 def _repair(
@@ -242,8 +279,6 @@ def _repair(
     command: str,
 ) -> tuple[Plan, RunOutcome]:
     """Plan and apply again while the run itself leaves steps outdated, and return all passes as one."""
-    # The flags were meant for the first plan, which is the one that the user could review.
-    request = replace(request, replace=(), rebuild=False, repeats_one_offs=False, deletes_data=False)
     whole = last = first
     repairs: Counter[Key] = Counter()
     while last[1].is_complete and (outdated := outdated_steps(prepared, last[0])):
@@ -279,6 +314,7 @@ def _apply(
         listener.event,
         listener.note,
         cancel,
+        title=_as_typed(command, request),
         restore_fault=restore_fault,
         parallel=request.parallel,
         timeout_s=request.timeout_s,

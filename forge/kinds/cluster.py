@@ -46,7 +46,7 @@ def driver_of(cluster: Cluster, runtime: str) -> Driver:
 
 def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> ClusterResource:
     driver = driver_of(cluster, context.runtime)
-    full_name = f"{spec.spec.runtime.cluster_prefix}-{cluster.name}"
+    full_name = spec.spec.runtime.kind_name(cluster.name)
     pool = context.allocation.pools.get(cluster.name, (None,))[0]
     match driver:
         case Driver.KIND:

@@ -54,9 +54,7 @@ def _desired(image: Image, cluster: Cluster, spec: Environment, context: PlanCon
         resource = LoadResource(image.name, cluster.name, push=image.push)
     else:
         via = local.route(image.name) if local and image.build else None
-        resource = LoadResource(
-            image.name, cluster.name, f"{spec.spec.runtime.cluster_prefix}-{cluster.name}", via
-        )
+        resource = LoadResource(image.name, cluster.name, spec.spec.runtime.kind_name(cluster.name), via)
     source = Key("image", image.name)
     registry = [Key("service", LOCAL)] if local and (resource.via or resource.push) else []
     return Desired(

@@ -27,7 +27,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     resources = (
         MirrorsResource(
             cluster.name,
-            f"{spec.spec.runtime.cluster_prefix}-{cluster.name}",
+            spec.spec.runtime.kind_name(cluster.name),
             node_hosts(spec, cluster.name, context.allocation),
             local.discovery if local else None,
         )

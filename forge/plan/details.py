@@ -46,6 +46,7 @@ class Mark(Enum):
     APPLY_UNFINISHED = auto()
     RENEWAL_DUE = auto()
     MODIFIED = auto()
+    OBJECTS_MODIFIED = auto()  # the objects
     OVERLAPS = auto()  # the step that must run
 
     # An image or a volume.

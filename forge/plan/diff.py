@@ -141,6 +141,11 @@ def _reject_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mappi
 
 
 def _conflict_hint(wanted: Desired, live: Observed, owner: Owner) -> str:
+    if wanted.key.traits.is_cluster and wanted.name == wanted.key.name and live.owner is None:
+        return (
+            "Forge leaves that cluster alone; set spec.runtime.clusterPrefix or pass `--name NAME` to run "
+            f"beside it, or delete it yourself with `kind delete cluster --name {wanted.name}`"
+        )
     is_same_name = live.owner is not None and live.owner.environment == owner.environment
     setting = "spec.runtime.clusterPrefix" if wanted.key.traits.is_cluster else "metadata.name"
     hint = f"run this lab beside it with `--name NAME`, change {setting}, or remove the existing one yourself"

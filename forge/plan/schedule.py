@@ -63,7 +63,7 @@ def schedule(
             scheduled.append(_task(task, key, needs))
             needs = (*needs, Need(scheduled[-1].change.key))
         scheduled.append(Action(action.change, needs))
-        for task in _tasks_after(desired[key]) if is_applied else ():
+        for task in _tasks_after(desired[key]) if is_applied else _tasks_after_removal(key):
             scheduled.append(_task(task, key, (Need(scheduled[-1].change.key),)))
             last_task[key] = Need(scheduled[-1].change.key)
         condition = Condition.HEALTHY if is_applied and desired[key].gated else Condition.STARTED
@@ -86,6 +86,10 @@ def _tasks_after(desired: Desired) -> list[Task]:
     if desired.key.cluster is None or only_waits(desired):
         return []
     return [Task.RESTART, Task.AWAIT_STEP] if waits_for_workloads(desired) else [Task.RESTART]
+
+
+def _tasks_after_removal(key: Key) -> list[Task]:
+    return [Task.RESTART] if key.kind == "step" else []
 
 
 def _task(task: Task, subject: Key, needs: tuple[Need, ...]) -> Action:

@@ -4,6 +4,7 @@ from collections.abc import Collection
 from typing import Final
 
 from forge.plan.causes import Reason
+from forge.plan.details import Mark
 from forge.plan.values import Change
 from forge.render import details
 
@@ -70,3 +71,11 @@ def cause_text(change: Change, without: Collection[Reason] = ()) -> str:
         _WORDS[cause.reason].format(*cause.values, detail=details.detail_text(cause.detail))
         for cause in shown
     )
+
+
+def unsettled_text(change: Change) -> str:
+    """Return the warning about a step that is planned again right after `up`."""
+    text = f"{change.key} does not stay as `up` left it, so `status` will fail: {cause_text(change)}"
+    if any(cause.detail.mark is Mark.OBJECTS_MODIFIED for cause in change.causes):
+        text += "; if a controller manages a field, list it under the step's `ignoreDifferences`"
+    return text

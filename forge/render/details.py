@@ -44,6 +44,7 @@ _WORDS: Final = {
     Mark.APPLY_UNFINISHED: "its last apply did not finish",
     Mark.RENEWAL_DUE: "it is due for renewal",
     Mark.MODIFIED: "it was modified outside Forge",
+    Mark.OBJECTS_MODIFIED: "it was modified outside Forge: {0}",
     Mark.OVERLAPS: "overlaps with {0}",
     Mark.TAG_TAKEN: "its tag names an image that this lab did not build",
     Mark.PARENT_CHANGED: "an image that it is built from has changed",

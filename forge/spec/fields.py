@@ -324,6 +324,9 @@ EnvValue = Annotated[Text, WithJsonSchema({"anyOf": [{"type": t} for t in ("stri
 Flag = Annotated[bool, Strict()]
 Integer = Annotated[int, Strict()]
 Label = Annotated[Text, AfterValidator(_label), _schema(pattern=_LABEL_PATTERN)]
+OptionalLabel = Annotated[
+    Text, AfterValidator(lambda value: value and _label(value)), _schema(pattern=f"^$|{_LABEL_PATTERN}")
+]
 ObjectName = Annotated[Text, AfterValidator(_object_name)]
 StepLabel = Annotated[Text, _or_template(_label), _schema(pattern=rf"\{{\{{|{_LABEL_PATTERN}")]
 StepObjectName = Annotated[Text, _or_template(_object_name)]

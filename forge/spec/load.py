@@ -35,6 +35,7 @@ from forge.spec.shorthand import quote_env_values
 from forge.spec.skipped_steps import ignore_skipped_paths
 from forge.spec.source import Document, Source, file_name
 from forge.spec.validate import validate
+from forge.stack.patches import status
 
 
 class Loaded(Frozen):
@@ -113,6 +114,7 @@ def load(
     name: str | None = None,
     read_compose: ComposeReader | None = None,
     choice: ComposeChoice = NO_CHOICE,
+    is_for_teardown: bool = False,
 ) -> Loaded:
     """Load and validate the file at *path*.
 
@@ -122,7 +124,16 @@ def load(
     """
     data = _read(path)
     files = files or FolderFiles(path.parent.resolve())
-    return load_bytes(data, str(path), environ, files, name=name, read_compose=read_compose, choice=choice)
+    return load_bytes(
+        data,
+        str(path),
+        environ,
+        files,
+        name=name,
+        read_compose=read_compose,
+        choice=choice,
+        is_for_teardown=is_for_teardown,
+    )
 
 
 def load_bytes(
@@ -134,6 +145,7 @@ def load_bytes(
     name: str | None = None,
     read_compose: ComposeReader | None = None,
     choice: ComposeChoice = NO_CHOICE,
+    is_for_teardown: bool = False,
 ) -> Loaded:
     """Load and validate the content of a forge.yaml, which messages call *file*.
 
@@ -164,6 +176,8 @@ def load_bytes(
         inputs |= {variable: value for variable, value in document.variables.items() if value}
     if validated.environment is not None:
         problems += check(validated.environment, source, files or NoFiles())
+    if is_for_teardown:  # a patch that could not be applied is no reason to keep a lab
+        problems = [problem for problem in problems if problem.code != status.CODE]
     # A mistake in a repeated or extended entry appears in every copy of the entry. It is reported only for
     # the first copy.
     if source.documents:

@@ -21,6 +21,7 @@ from forge.spec.fields import (
     Label,
     MountSource,
     NonBlank,
+    OptionalLabel,
     RelativePath,
     Sha256,
     SpecModel,
@@ -59,7 +60,17 @@ class Runtime(SpecModel):
     provider: Literal["auto", "docker", "podman", "embedded"] = Field(
         default="auto", description="auto uses docker if it can run the lab, otherwise embedded."
     )
-    cluster_prefix: Label = Field(default="forge", description="Prefix of KIND cluster names.")
+    cluster_prefix: OptionalLabel = Field(
+        default="forge",
+        description='Prefix of KIND cluster names. With "", the cluster `hub` is `kind-hub` to kubectl.',
+    )
+
+    def kind_name(self, cluster: str) -> str:
+        """Return the name under which kind knows one of the lab's clusters."""
+        return f"{self.cluster_prefix}-{cluster}" if self.cluster_prefix else cluster
+
+    def kind_context(self, cluster: str) -> str:
+        return f"kind-{self.kind_name(cluster)}"
 
 
 class PinnedManifest(SpecModel):

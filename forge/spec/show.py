@@ -50,11 +50,10 @@ def config(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> d
 def derived_names(environment: Environment) -> dict[str, Any]:
     """Return the names that the lab's network, containers, KIND clusters and kubeconfig contexts get."""
     name, spec = environment.metadata.name, environment.spec
-    prefix = spec.runtime.cluster_prefix
     clusters = {
         c.name: {"context": c.context}
         if c.driver == "existing"
-        else {"kind": f"{prefix}-{c.name}", "context": f"kind-{prefix}-{c.name}"}
+        else {"kind": spec.runtime.kind_name(c.name), "context": spec.runtime.kind_context(c.name)}
         for c in spec.clusters
     }
     return {

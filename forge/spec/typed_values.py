@@ -69,9 +69,26 @@ def for_patch(value: object, path: Path) -> object:
     return _converted(value, path, is_text)
 
 
+def path_below(path: Path, key: str, pointer: object) -> Path:
+    """Return the path of a mapping's entry, which decides its type.
+
+    The `value` of a JSON patch's operation has the path at which it lands in the object.
+
+    Args:
+        pointer: The mapping's own entry `path`, if it has one.
+    """
+    if len(path) == 1 and isinstance(path[0], int) and key == "value" and isinstance(pointer, str):
+        # A key of `data` or a label may look like an index, but its value is text either way.
+        return tuple(0 if part == "-" or part.isdecimal() else part for part in pointer.split("/")[1:])
+    return (*path, key)
+
+
 def _converted(value: object, path: Path, is_text: Callable[[float, Path], bool]) -> object:
     if isinstance(value, Mapping):
-        return {key: _converted(one, (*path, key), is_text) for key, one in value.items()}
+        return {
+            key: _converted(one, path_below(path, key, value.get("path")), is_text)
+            for key, one in value.items()
+        }
     if isinstance(value, (list, tuple)):
         return [_converted(one, (*path, index), is_text) for index, one in enumerate(value)]
     if not isinstance(value, (int, float)):

@@ -5,6 +5,7 @@ from typing import Any
 
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, child
 from forge.spec.stacks import BaseStep, step_types
+from forge.spec.typed_values import path_below
 
 
 def is_rendered(root: Node, path: Path) -> bool:
@@ -23,7 +24,15 @@ def typing_at(root: Node, path: Path) -> Callable[[object], Any] | None:
     """Return the function that gives a value its type at *path*, inside a chart's values or a patch."""
     step, inside = _step_field(root, path)
     typing = step.TYPED.get(str(inside[0])) if step else None
-    return typing and (lambda value: typing(value, inside[1:]))
+    if typing is None:
+        return None
+    in_field = inside[1:]
+    if in_field[1:2] == ("value",):
+        operation = path[: len(path) - len(in_field) + 1]
+        pointer = at(root, (*operation, "path"))
+        written = pointer.value if isinstance(pointer, ScalarNode) else None
+        in_field = (*path_below(in_field[:1], "value", written), *in_field[2:])
+    return lambda value: typing(value, in_field)
 
 
 def written_steps(root: Node) -> Iterator[MapNode]:

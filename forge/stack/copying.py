@@ -14,14 +14,12 @@ from forge.errors import OperationFailed, Unhealthy
 from forge.plan.data_safety.ownership import annotation
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import Object, ObjectRef
-from forge.retry import Deadline
 from forge.spec.fields import StepLabel, StepObjectName
 from forge.spec.object_metadata import ObjectMetadata
 from forge.stack.apply import ApplyStep, apply_documents, document
 from forge.stack.manifests import ManifestDocument
 from forge.stack.objects.handover import with_metadata
-from forge.stack.polling import poll
-from forge.stack.readiness.conditions import WaitState
+from forge.stack.polling import await_object
 from forge.stack.step import Origin, StepSources
 from forge.stack.task import StepResult, StepTask
 
@@ -29,8 +27,6 @@ ACCOUNT_TOKEN = "kubernetes.io/service-account-token"  # noqa: S105 - a type of 
 _COPIED = "dev.praxis.forge/copied"
 """The annotation of a copy that holds a keyed hash of what was copied."""
 _COPIED_FIELDS = ("type", "data", "binaryData")
-_DEFAULT_TIMEOUT_S = 300.0
-_MAX_INTERVAL_S = 0.5
 
 
 class DataStep(ObjectMetadata, ApplyStep):
@@ -61,35 +57,29 @@ class DataStep(ObjectMetadata, ApplyStep):
     def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
         (ref,) = self.objects(sources)
         if self.from_ is None:
-            return (document(ref, sources, self, **self.content(sources, {})),)
+            return (document(ref, sources, self, **self._filled_fields(sources, {})),)
         copied = self._copied(sources)
         if copied is None:
             raise OperationFailed("FG0884", f"{sources.name}: {self._missing(sources)}", changed=False)
-        made = document(ref, sources, self, **self.content(sources, copied))
+        made = document(ref, sources, self, **self._filled_fields(sources, copied))
         marks = {"annotations": {_COPIED: _digest(copied, sources)}}
         return (replace(made, object=with_metadata(made.object, marks)),)
+
+    def _filled_fields(self, sources: StepSources, copied: Object) -> Object:
+        # Forge would own an empty `data`, and take it for drift when Kubernetes fills in an account's token.
+        return {name: value for name, value in self.content(sources, copied).items() if value}
 
     def run(self, task: StepTask) -> StepResult:
         """Apply the object. Raises Unhealthy FG0884 if the source of a copy does not appear in time."""
 
-        def check() -> tuple[WaitState, str]:
-            if self._copied(task.sources) is None:
-                return WaitState.WAITING, self._missing(task.sources)
-            return WaitState.MET, ""
+        def missing() -> str:
+            return self._missing(task.sources) if self._copied(task.sources) is None else ""
 
-        if self.from_ is not None:
-            limited = (
-                task if self.timeout else replace(task, deadline=Deadline(task.deadline, _DEFAULT_TIMEOUT_S))
+        if self.from_ is not None and (reason := await_object(task, missing)):
+            hint = "check `from`, or give the step a longer timeout"
+            raise Unhealthy(
+                "FG0884", f"{task.name}: there is nothing to copy", why=reason, hint=hint, changed=False
             )
-            state, reason = poll(limited, check, _MAX_INTERVAL_S)
-            if state is not WaitState.MET:
-                raise Unhealthy(
-                    "FG0884",
-                    f"{task.name}: there is nothing to copy",
-                    why=f"after {self.timeout or '5m'}: {reason}",
-                    hint="check `from`, or give the step a longer timeout",
-                    changed=False,
-                )
         return apply_documents(task, self.documents(task.sources))
 
     def copied_from(self) -> Origin | None:
@@ -107,6 +97,12 @@ class DataStep(ObjectMetadata, ApplyStep):
         live = sources.lab.kube(sources.resource.cluster).get(*ref.address)
         # A later step that applies or deletes the copy removes the annotation.
         return live is not None and annotation(live, _COPIED) not in ("", _digest(copied, sources))
+
+    def remark(self, sources: StepSources) -> str:
+        if self.from_ is None or self._copied(sources) is not None:
+            return ""
+        cluster, ref = self._source(sources)
+        return f"its source {ref} is missing in cluster {cluster}, so the copy stays as it is"
 
     def missing_on_embedded(self, sources: StepSources) -> Iterable[str]:
         return ()

@@ -5,7 +5,7 @@ may be gone from forge.yaml by the time of the removal.
 """
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from forge.errors import Unhealthy
@@ -15,11 +15,10 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import ObjectRef
 from forge.retry import Deadline, poll_until
-from forge.stack.corefile import without_zone
+from forge.stack.corefile import CONFIG_MAP, KEY, with_zone_marked, without_zone
 from forge.stack.readiness.conditions import WaitState, parse_condition
 from forge.stack.readiness.pod_status import ConditionCheck
 
-_KEY = "Corefile"
 _RESTART_ANNOTATION = "dev.praxis.forge/corefile"
 _DEPLOYMENT = ObjectRef("apps/v1", "Deployment", "kube-system", "coredns")
 _ROLLOUT_S = 60.0
@@ -48,9 +47,19 @@ def edit_corefile(edit: Callable[[str], str], kube: Kube, time_s: float) -> bool
         return True
 
 
+def mark_zones(zones: Iterable[str], kube: Kube) -> None:
+    """Mark those of the lab's zones that have no mark, as in a lab of 0.14.0. CoreDNS needs no restart."""
+    with _REMOVAL:
+        before = after = read_corefile(kube) or ""
+        for zone in zones:
+            after = with_zone_marked(after, zone)
+        if after != before:
+            kube.patch(*CONFIG_MAP.address, {"data": {KEY: after}})
+
+
 def read_corefile(kube: Kube) -> str | None:
-    found = kube.get("v1", "ConfigMap", "kube-system", "coredns")
-    return None if found is None else str((found.get("data") or {}).get(_KEY, ""))
+    found = kube.get(*CONFIG_MAP.address)
+    return None if found is None else str((found.get("data") or {}).get(KEY, ""))
 
 
 def write_corefile(corefile: str, kube: Kube, time_s: float) -> None:
@@ -58,7 +67,7 @@ def write_corefile(corefile: str, kube: Kube, time_s: float) -> None:
 
     The old pod serves meanwhile.
     """
-    kube.patch("v1", "ConfigMap", "kube-system", "coredns", {"data": {_KEY: corefile}})
+    kube.patch(*CONFIG_MAP.address, {"data": {KEY: corefile}})
     if kube.get(*_DEPLOYMENT.address) is None:
         return
     # Two steps may edit the Corefile within one second, and each edit must start a rollout.

@@ -1,21 +1,53 @@
-"""Add and remove forwarding server blocks in a CoreDNS Corefile."""
+"""Add and remove server blocks in a CoreDNS Corefile. A comment marks each block that Forge has written."""
 
 import re
 from collections.abc import Mapping, Sequence
 
+from forge.plan.objects import ObjectRef
+
+CONFIG_MAP = ObjectRef("v1", "ConfigMap", "kube-system", "coredns")
+KEY = "Corefile"
 _BEGIN, _END = "# praxis-forge: flat network\n", "# praxis-forge: end\n"
 _FLAT = re.compile(f"{_BEGIN}.*?{_END}", re.DOTALL)
+_MARK = " # praxis-forge"
+_MARKED_ZONE = re.compile(rf"^(\S+):53 \{{{_MARK}$", re.MULTILINE)
 
 
 def with_forward_zone(corefile: str, zone: str, upstreams: Sequence[str]) -> str:
-    """Replace or append the server block for *zone*, leaving all other bytes unchanged."""
-    block = f"{zone}:53 {{\n    errors\n    cache 30\n    forward . {' '.join(upstreams)}\n}}\n"
-    found = _block(corefile, zone)
-    if found is None:
-        gap = "" if corefile.endswith("\n") or not corefile else "\n"
-        return corefile + gap + block
-    start, end = found
-    return corefile[:start] + block + corefile[end:]
+    """Replace or add the server block for *zone*, leaving all other bytes unchanged."""
+    return _with_block(corefile, zone, _forwarding(zone, upstreams, _MARK))
+
+
+def forwards(corefile: str, zone: str, upstreams: Sequence[str]) -> bool:
+    """Whether the Corefile has the block that `with_forward_zone` writes, with or without its mark."""
+    return _text_of(corefile, zone) in (_forwarding(zone, upstreams, _MARK), _forwarding(zone, upstreams, ""))
+
+
+def with_zone_marked(corefile: str, zone: str) -> str:
+    block = _text_of(corefile, zone)
+    marked = block.replace(f"{zone}:53 {{\n", f"{zone}:53 {{{_MARK}\n", 1)
+    return _with_block(corefile, zone, marked) if block else corefile
+
+
+def has_marked_zones(corefile: str) -> bool:
+    return without_marked_zones(corefile) != corefile
+
+
+def without_marked_zones(corefile: str) -> str:
+    corefile = with_flat_zones(corefile, "")
+    for zone in _MARKED_ZONE.findall(corefile):
+        corefile = without_zone(corefile, zone)
+    return corefile
+
+
+def with_marked_zones_of(source: str, corefile: str) -> str:
+    """Return *corefile* with the marked zones of the Corefile *source*, in place of any that it has."""
+    corefile = without_marked_zones(corefile)
+    if flat := _FLAT.search(source):
+        corefile = with_flat_zones(corefile, flat[0])
+    for zone in _MARKED_ZONE.findall(source):
+        corefile = _with_block(corefile, zone, _text_of(source, zone))
+    return corefile
 
 
 def without_zone(corefile: str, zone: str) -> str:
@@ -43,8 +75,29 @@ def with_flat_zones(corefile: str, zones: str) -> str:
     """
     if found := _FLAT.search(corefile):
         return corefile[: found.start()] + zones + corefile[found.end() :]
-    gap = "" if corefile.endswith("\n") or not zones else "\n"
-    return corefile + gap + zones
+    return _joined(corefile, zones)
+
+
+def _forwarding(zone: str, upstreams: Sequence[str], mark: str) -> str:
+    return f"{zone}:53 {{{mark}\n    errors\n    cache 30\n    forward . {' '.join(upstreams)}\n}}\n"
+
+
+def _with_block(corefile: str, zone: str, block: str) -> str:
+    found = _block(corefile, zone)
+    if found is None:
+        return _joined(corefile, block)
+    start, end = found
+    return corefile[:start] + block + corefile[end:]
+
+
+def _joined(corefile: str, blocks: str) -> str:
+    """Add blocks without adding a line end, so that removing them gives the same text again."""
+    return corefile + blocks if corefile.endswith("\n") else blocks + corefile
+
+
+def _text_of(corefile: str, zone: str) -> str:
+    start, end = _block(corefile, zone) or (0, 0)
+    return corefile[start:end]
 
 
 def _block(corefile: str, zone: str) -> tuple[int, int] | None:

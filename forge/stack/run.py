@@ -10,6 +10,7 @@ from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.reports.run import Idle
 from forge.plan.resources import Driver, StepResource
+from forge.plan.values import Key
 from forge.retry import Deadline, retry
 from forge.spec import steps
 from forge.stack.embedded_limits import embedded_limit
@@ -44,7 +45,12 @@ def run(
     )
     if not should_run(resource.step.when, resource.scope):
         context.progress(Idle.SKIPPED)
+    has_written = False
     for rendered in expand_step(resource.step, lambda: _scope(resource, captured)):
+        if has_written and rendered.step.USES_PROGRAMS:
+            context.restart_readers(Key.parse(key), context.progress)
+            has_written = False
+        has_written = has_written or not rendered.step.ONLY_WAITS
         whole = partial(StepTask, rendered, resource, key, context, view, identity, recreate=recreate)
         result = _run_with_retries(rendered, whole, deadline)
         captured.update(result.captures)

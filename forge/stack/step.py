@@ -145,8 +145,8 @@ class StepType(BaseStep):
     """True if the labels of the step's Namespace are added to those that other steps give it."""
     PATCHES: ClassVar[bool] = False
     """True if the step patches objects, and saves what it overwrites in the file of its `effect`."""
-    EDITS_LIVE_OBJECTS: ClassVar[bool] = False
-    """True if the step changes an object that it neither applies nor patches, as CoreDNS's ConfigMap."""
+    DELETES: ClassVar[bool] = False
+    """True if the step deletes objects."""
     IS_RECHECKED: ClassVar[bool] = False
     """True if other steps can outdate this one, so that `up` asks `is_edited` again when they have run."""
     DRIFT: ClassVar[str] = "it was modified outside Forge"
@@ -340,6 +340,10 @@ class StepType(BaseStep):
         fails. The default is False.
         """
         return False
+
+    def remark(self, sources: StepSources) -> str:
+        """Return what `status` should say of a step that has run, although it is no drift, or ""."""
+        return ""
 
     def keeps_its_file(self, sources: StepSources) -> bool:
         """Whether the step's output file already has the content that the step would write."""

@@ -22,14 +22,14 @@ from forge.plan.interfaces.resource_kind import (
 )
 from forge.plan.objects import CommandEdit
 from forge.plan.resources import Driver, StepResource
-from forge.plan.step_traits import has_passed, runs_a_command
+from forge.plan.step_traits import copies_an_object, has_passed, only_waits, runs_a_command, uses_programs
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import is_skipped
 from forge.spec.stacks import ForEachStep, Step
 from forge.stack.changes.command_edits import EditWatch, awaited_steps
 from forge.stack.changes.fingerprint import fingerprint
-from forge.stack.changes.step_drift import check_drift
+from forge.stack.changes.step_drift import check_drift, checked_edit_of
 from forge.stack.exec.commands import first_captures
 from forge.stack.exec.undo import is_lost, run_undos, undo_replaced
 from forge.stack.expand import expand_resource
@@ -120,13 +120,12 @@ def _time_limit_s(step: Step) -> float:
 def _with_scope(step: StepResource, spec: Environment, context: PlanContext) -> StepResource:
     clusters = {c.name: c for c in spec.spec.clusters}
     cluster = clusters[step.cluster]
-    prefix = spec.spec.runtime.cluster_prefix
     names = [step.cluster, *(name for name in clusters if name != step.cluster)]
     return replace(
         step,
         scope=scope(spec, context.facts, cluster, step.stack),
         root=spec.spec.root,
-        contexts={name: f"kind-{prefix}-{name}" for name in names},
+        contexts={name: spec.spec.runtime.kind_context(name) for name in names},
         embedded=_is_embedded(cluster, context),
         cluster_steps=lambda: _cluster_steps(step, spec, context),
         key=context.key,
@@ -161,9 +160,13 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     if desired.name:
         context.intend(ApplyIntent(identity))  # record the cluster, so a failed step's file is cleaned up
     first_captures(resource.cluster, context)  # before this step replaces its record
-    undo_replaced(resource, view, context)
+    has_undone = undo_replaced(resource, view, context)
     patches = PatchKeeper(desired.key, resource, view, context)
-    patches.before_run(is_edited=_is_edited(desired, observed, context))
+    has_undone |= patches.before_run(is_edited=_is_edited(desired, observed, context))
+    if has_undone and (uses_programs(desired) or only_waits(desired)):
+        context.restart_readers(desired.key, context.progress)
+    elif has_undone:
+        context.note_stray_writes(desired.key)
     watches = _watch_edits(desired, view, context) if runs_a_command(desired) else {}
     context = replace(context, is_untouched=_untouched_check(change, desired, observed, context))
     with noting_new_objects(resource.cluster, context):
@@ -285,6 +288,15 @@ def has_drifted(
         return True
     records = {record.key: record}
     return dict(check_drift(str(record.key.cluster), records, desired, lab, held)) != records
+
+
+def is_outdated_by_others(desired: Desired, lab: LabAdapters) -> bool:
+    if not copies_an_object(desired):
+        return False
+    try:
+        return bool(checked_edit_of(_resource_of(desired), lab, only_rechecked=True))
+    except ForgeError:
+        return True  # the step runs, and so retries or reports what has failed
 
 
 def prune_leftovers(key: Key, left: ApplyIntent, context: ApplyContext, stopped_at: Desired | None) -> bool:

@@ -28,7 +28,7 @@ from forge.spec.fields import DEFAULT_ZONE
 from forge.spec.parser.nodes import Path
 from forge.spec.reuse.template_files import pieces
 from forge.spec.services import Service
-from forge.spec.typed_values import Typing, as_typed, whole_property
+from forge.spec.typed_values import Typing, as_typed, path_below, whole_property
 
 if TYPE_CHECKING:  # the model holds the step types, which use this module
     from forge.spec.model import Cluster, Environment
@@ -192,7 +192,11 @@ def _text_or_placeholder(value: object) -> str:
 def render_typed(value: object, values: Scope, typing: Typing, path: Path = ()) -> object:
     """Render a chart's values or a patch. *typing* gives a whole property or item its type."""
     if isinstance(value, Mapping):
-        return {key: render_typed(one, values, typing, (*path, key)) for key, one in value.items()}
+        pointer = render_deep(value.get("path"), values) if "op" in value else None
+        return {
+            key: render_typed(one, values, typing, path_below(path, key, pointer))
+            for key, one in value.items()
+        }
     if isinstance(value, (list, tuple)):
         return [render_typed(one, values, typing, (*path, index)) for index, one in enumerate(value)]
     if not isinstance(value, str):

@@ -110,8 +110,7 @@ class Waits:
         Waits tolerate crashes meanwhile, because the action may provide what a crashing program lacks.
         """
         self._action_began[key] = time.time()
-        token = object()
-        self._busy.add(token)
+        self._busy.add(key)
         try:
             yield
         finally:
@@ -119,7 +118,16 @@ class Waits:
             if runs_command:
                 self._installed_at = time.time() + self._loading_s
                 self._note_progress(self._installed_at)
-            self._busy.discard(token)
+            self._busy.discard(key)
+
+    @contextmanager
+    def not_acting(self, key: Key) -> Iterator[None]:
+        """Interrupt `acting` while the action itself waits, or its wait would tolerate every crash."""
+        self._busy.discard(key)
+        try:
+            yield
+        finally:
+            self._busy.add(key)
 
     def wait(
         self,

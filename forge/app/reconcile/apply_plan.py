@@ -38,9 +38,10 @@ from forge.plan.faults.records import KIND as FAULT
 from forge.plan.fingerprint import has_other_key
 from forge.plan.images.build_inputs import is_build_skipped
 from forge.plan.interfaces import resource_kind
-from forge.plan.interfaces.progress import Cancel
+from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
 from forge.plan.reports.run import ActionEvent, RunOutcome
+from forge.plan.schedule import Task
 from forge.plan.services.volumes import is_named_volume
 from forge.plan.values import Desired, Key, Owner, Phase, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
@@ -65,6 +66,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     note: Callable[[str], None],
     cancel: Cancel,
     *,
+    title: str,
     restore_fault: RestoreFault,
     parallel: int,
     timeout_s: float,
@@ -83,7 +85,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     no_op = _is_no_op(prepared)
     if not no_op:
         journal.begin_operation("up", desired_state.runtime, desired_state.allocation)
-        journal.activity.begin(_title(prepared), len(plan.actions))
+        journal.activity.begin(_title(prepared, title), len(plan.actions))
         on_event = journal.activity.recording(on_event, is_masked=True)
     _register(lab, journal.state.owner, desired_state.runtime)
     lab.save_overrides(
@@ -104,6 +106,12 @@ def apply_plan(  # noqa: PLR0913 - independent options
         adapters.clusters.update_images(cluster)
     late = LateValues(prepared, journal, adapters)
     links = LinkSync(journal, adapters)
+
+    def restart_readers(step: Key, progress: Progress) -> None:
+        prepared.restarts.restart_within(step, journal.state.resources, progress)
+        with waits.not_acting(step):
+            awaiting.await_rollouts(Task.AWAIT_ROLLOUTS, step)
+
     tools = ExecutorContext(
         prepared.host,
         adapters,
@@ -119,6 +127,8 @@ def apply_plan(  # noqa: PLR0913 - independent options
         is_live_update=prepared.restarts.is_live_update,
         note=note,
         crashing_pods=prepared.restarts.crashing_pods,
+        note_stray_writes=prepared.restarts.note_stray_writes,
+        restart_readers=restart_readers,
     )
     executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, timeout_s)
     events = TaskEvents(on_event, masking)
@@ -217,11 +227,11 @@ def _register(lab: LocatedLab, owner: Owner, runtime: str) -> None:
     )
 
 
-def _title(prepared: PreparedPlan) -> str:
+def _title(prepared: PreparedPlan, command: str) -> str:
     if not prepared.partial or prepared.state is None:
         return "up"
     restores = any(fault.key in prepared.plan.desired for fault in prepared.state.faults)
-    return "restore" if restores else "partial up"
+    return "restore" if restores else command
 
 
 def _is_no_op(prepared: PreparedPlan) -> bool:

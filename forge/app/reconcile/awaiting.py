@@ -135,6 +135,8 @@ class RunWaits:
         desired = self._desired[step]
         steps = self._earlier_steps(step) if task is Task.AWAIT_ROLLOUTS else [step]
         rolling = {uid for key in steps for uid in self._restarts.cluster_of(key).rolling_out(key)}
+        for key in steps:
+            rolling.update(self._restarts.cluster_of(key).take_starting(key))
         # A workload that was applied again may not work until a command has patched it again.
         rolling -= awaiting_edits(self._planned_records, self._journal.state.resources, self._desired)
         if not rolling:

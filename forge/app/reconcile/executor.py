@@ -12,6 +12,7 @@ from forge.app.shutdown import Shutdown
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
 from forge.frozen import Frozen
 from forge.plan.data_safety.deletion_policy import DeletionPolicy, DeletionRefused
+from forge.plan.details import Detail, Mark
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.host import Host
@@ -48,7 +49,7 @@ class ExecutorContext(Frozen):
         is_live_update: Returns whether a service's image changes by a live update in this run.
         note: Prints a warning.
         grace_s: If set, the seconds that a service gets to stop, in place of its own grace period.
-        crashing_pods: As in `ApplyContext`.
+        crashing_pods, note_stray_writes, restart_readers: As in `ApplyContext`.
     """
 
     host: Host
@@ -66,6 +67,8 @@ class ExecutorContext(Frozen):
     note: Callable[[str], None] = lambda _: None
     grace_s: float | None = None
     crashing_pods: Callable[[str], Mapping[str, str]] = lambda _: {}
+    note_stray_writes: Callable[[Key], None] = lambda _: None
+    restart_readers: Callable[[Key, Progress], None] = lambda *_: None
 
 
 class Executor:
@@ -87,7 +90,7 @@ class Executor:
         self._tools = tools
         self._journal = journal
         self.desired = dict(desired)
-        self._observed = observed
+        self._observed = dict(observed)
         self._cancel = cancel
         self._timeout_s = timeout_s
         self._only_restarting: set[Key] = set()
@@ -207,6 +210,7 @@ class Executor:
         desired = self.desired[action.change.key]
         if desired.resource is None or action.change.verb is Verb.UPDATE or desired.follows:
             desired = self.desired[action.change.key] = self._tools.resolve(desired)
+        self._observe_again(desired)
         if action.change.verb is Verb.UPDATE and self._is_up_to_date(desired):
             progress(Idle.UNCHANGED)
             return
@@ -221,6 +225,14 @@ class Executor:
         self._journal.mark_created(desired, made)
         if made.leftovers:
             self._with_leftovers.setdefault(desired.key.cluster, {})[desired.key] = made
+
+    def _observe_again(self, desired: Desired) -> None:
+        """Mark a step as drifted if this run has outdated it, as by changing the source of its copy."""
+        kind, found = catalog.KINDS[desired.key.kind], self._observed.get(desired.key)
+        if found is None or found.fingerprint != desired.fingerprint or not isinstance(kind, SequenceKind):
+            return
+        if kind.is_outdated_by_others(desired, self._tools.lab):
+            self._observed[desired.key] = replace(found.broken(Detail(Mark.MODIFIED)), fingerprint=None)
 
     def _effective_verb(self, planned: Verb, desired: Desired) -> Verb:
         """Return what to do with a resource, now that the values which its templates read are known.
@@ -312,6 +324,8 @@ class Executor:
             desired=self.desired,
             crashing_pods=self._tools.crashing_pods,
             is_pending=lambda key: key in self._pending,
+            note_stray_writes=self._tools.note_stray_writes,
+            restart_readers=self._tools.restart_readers,
         )
 
 

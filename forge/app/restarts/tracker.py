@@ -18,9 +18,10 @@ from forge.app.observed import ObservedState
 from forge.app.restarts.live_updates import LiveUpdates
 from forge.app.restarts.reloads import copy_update
 from forge.app.restarts.services import ServiceInputs
-from forge.errors import ForgeError
+from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.objects import ObjectRef
 from forge.plan.resources import (
     ClusterResource,
     Driver,
@@ -28,7 +29,7 @@ from forge.plan.resources import (
     LoadResource,
 )
 from forge.plan.restarts.planning import RestartTrigger
-from forge.plan.step_traits import runs_a_command
+from forge.plan.step_traits import only_applies, runs_a_command
 from forge.plan.values import Action, Change, Desired, Key, Need, Observed, Phase, Recorded, Verb
 from forge.threads import IMPORT_LOCK, in_background, parallel_map
 
@@ -57,6 +58,7 @@ class RestartTracker:
         self._planned: set[Key] = set()
         self._copied: dict[Key, set[Container]] = {}
         self._pending: set[Key] = set()
+        self._with_stray_writes: set[Key] = set()
         self._cancel: Cancel = Event()
         self._began = 0.0
         self._finished: set[str] = set()
@@ -177,23 +179,65 @@ class RestartTracker:
             self.cluster_of(step).restart_changed(kube, [record], progress, self._cancel, only_broken=True)
 
     def restart(self, key: Key, records: Mapping[Key, Recorded], progress: Progress) -> None:
-        """Restart the workloads whose inputs the action on *key* has changed.
+        """Restart the workloads whose inputs the action on *key* has changed, or its removal.
 
-        The workloads of steps that have yet to run are left until those steps do. After a command step, this
-        also records the workloads that the command has created.
+        After a command step, this also records the workloads that the command has created.
         """
-        if key not in records:
+        name = str(key.cluster)
+        self._restart_in(name, self._written_by(key, records), key, records, progress)
+        if key not in records or key not in self._desired or not runs_a_command(self._desired[key]):
             return
-        lab, cluster = self._live_state.lab, self.cluster_of(key)
-        is_command = runs_a_command(self._desired[key])
+        self._restart_in_other_clusters(key, records, progress)
+        lab = self._live_state.lab
+        if lab.clusters.driver(name) is not Driver.EXISTING:
+            self.cluster_of(key).made.note(lab.kube(name), key, records, since=self._began)
+
+    def restart_within(self, step: Key, records: Mapping[Key, Recorded], progress: Progress) -> None:
+        """Restart the workloads whose inputs a step has changed so far, while that step is still running."""
+        self._restart_in(str(step.cluster), None, step, records, progress)
+
+    def note_stray_writes(self, step: Key) -> None:
+        """Note that a running step has changed other objects than its own, as by taking back a patch."""
+        self._with_stray_writes.add(step)
+
+    def _written_by(self, key: Key, records: Mapping[Key, Recorded]) -> list[ObjectRef] | None:
+        """Return the objects that a finished action has changed, or None if it may have changed any input."""
+        if key not in records or key not in self._desired or key in self._with_stray_writes:
+            return None
+        if key.kind == "load" or records[key].releases or not only_applies(self._desired[key]):
+            return None
+        before = self._live_state.recorded.get(key)
+        if before is not None and (before.releases or set(before.outputs) - set(records[key].outputs)):
+            return None
+        return [*records[key].objects, *(before.objects if before else ())]
+
+    def _restart_in_other_clusters(
+        self, command: Key, records: Mapping[Key, Recorded], progress: Progress
+    ) -> None:
+        for name in self._clusters.keys() - {str(command.cluster)}:
+            # A command has the credentials of every cluster, but the others' own steps report their outages.
+            with suppress(OperationFailed):
+                self._restart_in(name, None, command, records, progress)
+
+    def _restart_in(
+        self,
+        name: str,
+        written: Iterable[ObjectRef] | None,
+        writer: Key,
+        records: Mapping[Key, Recorded],
+        progress: Progress,
+    ) -> None:
+        """Restart a cluster's outdated workloads, except those of the steps that have yet to run."""
+        cluster = self._clusters.get(name)
+        if cluster is None or Key("cluster", name) in self._pending:
+            return
         steps = []
-        for one in dict.fromkeys([*cluster.readers_of(records[key], writes_anything=is_command), key]):
-            if one.kind == "step" and one in records and one in self._desired and one not in self._pending:
-                steps.append(records[one])
+        for key in dict.fromkeys([*cluster.readers_of(written), writer]):
+            is_applied = key in records and key in self._desired and key not in self._pending
+            if is_applied and (key.kind, key.cluster) == ("step", name):
+                steps.append(records[key])
         if steps:
-            cluster.restart_changed(lab.kube(str(key.cluster)), steps, progress, self._cancel)
-        if is_command and lab.clusters.driver(str(key.cluster)) is not Driver.EXISTING:
-            cluster.made.note(lab.kube(str(key.cluster)), key, records, since=self._began)
+            cluster.restart_changed(self._live_state.lab.kube(name), steps, progress, self._cancel)
 
     def finish_rollouts(self, *, is_used_next: bool) -> None:
         """After rollouts on kind, kill the old pods' containers that ignore SIGTERM, so only new pods answer.

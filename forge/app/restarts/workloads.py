@@ -63,6 +63,8 @@ class WorkloadRestarts:
         """The steps whose workloads use each image, ConfigMap or Secret, keyed by its (kind, name)."""
         self._rolling: dict[Key, set[str]] = {}
         """By step, the UIDs of the workloads that must become ready again."""
+        self._starting: dict[Key, set[str]] = {}
+        """By step, the UIDs of the new workloads that were restarted before they had become ready."""
         self._unprobed_builds: set[str] = set()
         self.changed_at: dict[str, float] = {}
         self.crashing_pods: dict[str, str] = {}
@@ -152,16 +154,11 @@ class WorkloadRestarts:
         pushed = {name for name, in_engine in self._pushed.items() if in_engine in names}
         return self._unrestarted.has_outdated_hook(record, names | pushed)
 
-    def readers_of(self, record: Recorded, *, writes_anything: bool) -> list[Key]:
-        """Return the steps whose workloads use an image, ConfigMap or Secret that *record* may have changed.
-
-        *record* is that of a finished action. If it loaded an image or installed a Helm release, or if
-        *writes_anything* is set, it may have changed any of them.
-        """
+    def readers_of(self, written: Iterable[ObjectRef] | None) -> list[Key]:
+        """Return the steps whose workloads read one of the *written* objects. None stands for any input."""
         with self._lock:
-            anything = writes_anything or record.releases or record.key.kind == "load"
-            written = self._readers if anything else [(ref.kind, ref.name) for ref in record.objects]
-            return [key for one in written for key in self._readers.get(one, ())]
+            sources = self._readers if written is None else [(ref.kind, ref.name) for ref in written]
+            return [key for one in sources for key in self._readers.get(one, ())]
 
     def restart_changed(
         self,
@@ -193,6 +190,10 @@ class WorkloadRestarts:
                     self._update(kube, workload, progress)
                 rolling = bool(workload.changed) or workload.is_rolling or (is_edited and _was_ready(before))
                 is_ours = workload.changed or not any(map(is_foreign_ref, workload.step.objects))
+                if workload.changed and before is None and workload.unready:
+                    # A later command may be what makes a new workload ready, so the run cannot require that.
+                    self._starting.setdefault(workload.step.key, set()).add(workload.uid)
+                    rolling = False
                 if workload.kind == "StatefulSet" and is_ours:
                     rollout = self.unblocker.unblock(workload.ref, kube, progress, cancel)
                     rolling = rolling or bool(rollout and rollout.unready_old_pods())
@@ -224,6 +225,10 @@ class WorkloadRestarts:
         rollout from an earlier run.
         """
         return self._rolling.get(step, ())
+
+    def take_starting(self, step: Key) -> Collection[str]:
+        """Return and forget the UIDs of a step's new workloads that were restarted before they were ready."""
+        return self._starting.pop(step, ())
 
     def must_become_ready(self, ref: ObjectRef, *, is_whole: bool) -> bool:
         """Whether the run must fail if this workload does not become ready.

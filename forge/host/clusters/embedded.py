@@ -150,6 +150,8 @@ class EmbeddedClusters:
     ) -> ClusterApi:
         """Wait for the daemon's kubeconfig, store it, and return an API client once the cluster is ready."""
         config = self._wait_for_kubeconfig(folder, wanted, status, cancel)
+        if wanted.full_name == wanted.name:  # a lab without a prefix promises kind's own context names
+            config = config.with_name(f"kind-{wanted.name}")
         folder.write_file("kubeconfig", config.text())
         api = ClusterApi(config)
         readiness.wait(

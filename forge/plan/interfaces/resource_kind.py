@@ -116,6 +116,8 @@ class ApplyContext(Frozen):
         is_untouched: Returns whether a step is merely repeated: neither it, nor its objects, nor an earlier
             step of its stack has changed.
         is_pending: Returns whether the run has an action on a resource that has yet to succeed.
+        note_stray_writes: Tells the run that a step has changed other objects than its own.
+        restart_readers: Restarts the workloads whose inputs a step has changed so far, and waits for them.
     """
 
     host: Host
@@ -140,6 +142,8 @@ class ApplyContext(Frozen):
     crashing_pods: Callable[[str], Mapping[str, str]] = lambda _: {}
     is_untouched: Callable[[], bool] = lambda: False
     is_pending: Callable[[Key], bool] = lambda _: False
+    note_stray_writes: Callable[[Key], None] = lambda _: None
+    restart_readers: Callable[[Key, Progress], None] = lambda *_: None
 
     @property
     def clusters(self) -> Clusters:
@@ -283,6 +287,10 @@ class SequenceKind(Protocol):
 
         *held* has the UIDs of the workloads with an active fault, which are ignored.
         """
+        ...
+
+    def is_outdated_by_others(self, desired: Desired, lab: LabAdapters) -> bool:
+        """Return True if something that the resource follows has changed, such as the source of a copy."""
         ...
 
     def prune_leftovers(

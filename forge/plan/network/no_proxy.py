@@ -36,7 +36,7 @@ def lab_hosts(spec: Environment, allocation: Allocation) -> tuple[str, ...]:
         size = min(int(last) - int(first) + 1, _LISTED_PER_POOL)
         hosts += [str(first + offset) for offset in range(size)]
     for cluster in spec.spec.clusters:
-        hosts.append(f"{spec.spec.runtime.cluster_prefix}-{cluster.name}-control-plane")
+        hosts.append(f"{spec.spec.runtime.kind_name(cluster.name)}-control-plane")
     if spec.spec.clusters:
         network = spec.spec.network
         hosts.append(network.dns_zone if network and network.dns_zone else DEFAULT_ZONE)

@@ -74,7 +74,7 @@ def derived_names_fit(environment: Environment, source: Source) -> Iterable[Prob
     for index, cluster in enumerate(spec.clusters):
         if spec.runtime.provider == "embedded" or cluster.driver in ("existing", "embedded"):
             continue
-        node = _longest_node(spec.runtime.cluster_prefix, cluster)
+        node = _longest_node(spec.runtime.kind_name(cluster.name), cluster)
         if len(node) > MAX_DERIVED:
             path = ("spec", "clusters", index, "name")
             yield _too_long(source, "node", node, path, "the cluster's name or spec.runtime.clusterPrefix")
@@ -85,7 +85,7 @@ def _too_long(source: Source, what: str, derived: str, path: Path, shorten: str)
     return source.problem("FG0116", message, path, help=f"shorten {shorten} by {len(derived) - MAX_DERIVED}")
 
 
-def _longest_node(prefix: str, cluster: Cluster) -> str:
+def _longest_node(kind_name: str, cluster: Cluster) -> str:
     """Return the longest name among the containers that KIND creates for a cluster.
 
     KIND numbers nodes from the second (control-plane, control-plane2), and adds a load balancer container if
@@ -95,8 +95,6 @@ def _longest_node(prefix: str, cluster: Cluster) -> str:
     role = "control-plane" + (str(planes) if planes > 1 else "")
     # KIND puts a load balancer container in front of several control planes.
     if planes > 1:
-        return max(
-            f"{prefix}-{cluster.name}-{role}", f"{prefix}-{cluster.name}-external-load-balancer", key=len
-        )
+        return max(f"{kind_name}-{role}", f"{kind_name}-external-load-balancer", key=len)
     worker = f"worker{workers}" if workers > 1 else "worker"
-    return f"{prefix}-{cluster.name}-{max(role, worker, key=len)}"
+    return f"{kind_name}-{max(role, worker, key=len)}"

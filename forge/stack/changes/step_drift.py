@@ -8,6 +8,7 @@ from functools import cache
 from threading import Event
 
 from forge.errors import ForgeError
+from forge.plan.details import Detail, Mark, detail_of, reported
 from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import HelmRelease, ObjectRef
@@ -33,7 +34,7 @@ def steps_of(cluster: str, desired: Mapping[Key, Desired]) -> dict[Key, StepReso
     }
 
 
-def check_drift(
+def check_drift(  # noqa: PLR0913 - independent options
     cluster: str,
     records: Mapping[Key, Recorded],
     desired: Mapping[Key, Desired],
@@ -42,7 +43,8 @@ def check_drift(
     *,
     partial: bool = False,
     all_records: Iterable[Recorded] = (),
-    on_change: Callable[[Key, str], None] = lambda *_: None,
+    on_change: Callable[[Key, Detail], None] = lambda *_: None,
+    on_missing: Callable[[Key, ObjectRef], None] = lambda *_: None,
 ) -> Iterator[tuple[Key, Recorded]]:
     """Check a cluster's recorded resources for drift, and yield each key with its updated record.
 
@@ -55,6 +57,7 @@ def check_drift(
         all_records: The records of the whole lab, because a command may change the objects of another
             cluster.
         on_change: Called with each step that has drifted, and with the cause.
+        on_missing: Called with each object that is gone although it should exist, and with its step.
     """
     refs = {ref for record in records.values() for ref in record.objects}
     now = observe_objects(lab.kube(cluster), refs) if refs else {}
@@ -102,11 +105,13 @@ def check_drift(
         if is_current:
             last = [ref for one, ref in last_written.items() if one in shared and last_writer[one] == key]
             changed.update(ref for ref in last if lacks_labels(key, ref, view(), records))
+        for ref in changed - now.keys():
+            on_missing(key, ref)
         intact = not changed
         written = all(files.exists(name) for kind, name in record.outputs if kind != "zone")
         edited = edit_of(steps[key], lab) if is_current else ""
         if changed or edited:
-            on_change(key, _modified(changed) if changed else edited)
+            on_change(key, _modified(changed) if changed else reported(edited))
         if key in steps and not partial and _has_untracked_release(record, steps[key], view):
             yield key, replace(record, pending=True)
         elif intact and written and not edited:
@@ -145,13 +150,20 @@ def _superseded(record: Recorded, upgraded_later: Collection[HelmRelease]) -> se
     return superseded
 
 
-def _modified(refs: Collection[ObjectRef]) -> str:
+def _modified(refs: Collection[ObjectRef]) -> Detail:
     first, *others = sorted(map(str, refs))
-    return f"{StepType.DRIFT}: {first}" + (f" and {len(others)} more" if others else "")
+    return detail_of(Mark.OBJECTS_MODIFIED, first + (f" and {len(others)} more" if others else ""))
 
 
 def edit_of(resource: StepResource, lab: LabAdapters, *, only_rechecked: bool = False) -> str:
-    """Return why a step's own check finds that it must run again, or "" if it does not.
+    """Like `checked_edit_of`, but returns "" if the check itself fails."""
+    with suppress(ForgeError):
+        return checked_edit_of(resource, lab, only_rechecked=only_rechecked)
+    return ""
+
+
+def checked_edit_of(resource: StepResource, lab: LabAdapters, *, only_rechecked: bool) -> str:
+    """Return why a step's own check finds that it must run again, or "" if it does not. Raises ForgeError.
 
     A file or DNS zone may differ from what the step writes, or its `unless` command may fail.
     """
@@ -161,8 +173,17 @@ def edit_of(resource: StepResource, lab: LabAdapters, *, only_rechecked: bool = 
 
     if not any(map(is_asked, resource.step.leaves())):
         return ""
-    with suppress(ForgeError):
-        for rendered in expand_resource(resource):
-            if is_asked(rendered.step) and rendered.step.is_edited(rendered.sources(resource, lab, Event())):
-                return rendered.step.DRIFT
+    for rendered in expand_resource(resource):
+        if is_asked(rendered.step) and rendered.step.is_edited(rendered.sources(resource, lab, Event())):
+            return rendered.step.DRIFT
     return ""
+
+
+def remarks_on_copies(resource: StepResource, lab: LabAdapters) -> list[str]:
+    """Return a remark for each copy of a step whose source is missing."""
+    remarks = []
+    if any(leaf.copied_from() for leaf in resource.step.leaves()):
+        with suppress(ForgeError):  # the row of the source's cluster shows that it does not answer
+            for rendered in expand_resource(resource):
+                remarks.append(rendered.step.remark(rendered.sources(resource, lab, Event())))
+    return list(filter(None, remarks))

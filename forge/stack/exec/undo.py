@@ -80,10 +80,10 @@ def effect_of(resource: StepResource, fields: object) -> StepOutput:
     return StepOutput(UNDO, f".forge/{FOLDER}/{name}")
 
 
-def undo_replaced(resource: StepResource, view: ClusterView, context: ApplyContext) -> None:
+def undo_replaced(resource: StepResource, view: ClusterView, context: ApplyContext) -> bool:
     """Before a step runs, run the undo commands of the `exec` steps that were changed or removed.
 
-    This covers the step's own stack, and stacks that its cluster has stopped using.
+    This covers the step's own stack, and stacks that its cluster has stopped using. Returns whether one ran.
     """
     recorded = [
         (key.name.split("/")[1].partition("~")[0], output)
@@ -92,7 +92,7 @@ def undo_replaced(resource: StepResource, view: ClusterView, context: ApplyConte
         if output.kind == UNDO and key.cluster == resource.cluster
     ]
     if not recorded:
-        return
+        return False
     others = {step.stack for step in view.steps} - {resource.stack}
     declared = {
         rendered.step.effect(step)
@@ -100,13 +100,13 @@ def undo_replaced(resource: StepResource, view: ClusterView, context: ApplyConte
         if any(leaf.RUNS_COMMAND for leaf in step.step.leaves())
         for rendered in rendered_so_far(step)
     }
-    run_undos((one for stack, one in recorded if stack not in others and one not in declared), context)
+    return run_undos((one for stack, one in recorded if stack not in others and one not in declared), context)
 
 
-def run_undos(outputs: Iterable[StepOutput], context: ApplyContext) -> None:
+def run_undos(outputs: Iterable[StepOutput], context: ApplyContext) -> bool:
     """Run the saved undo commands among the outputs, newest first, and delete their files.
 
-    Raises OperationFailed FG0793.
+    Returns whether there were any. Raises OperationFailed FG0793.
     """
     saved = {one: undo for one in outputs if one.kind == UNDO and (undo := _load(one, context))}
     for output, undo in saved.items():
@@ -121,6 +121,7 @@ def run_undos(outputs: Iterable[StepOutput], context: ApplyContext) -> None:
                 raise
             context.progress(WarningNote(f"{error.what}: {error.why}"))
         delete.saved_undo(output, context)
+    return bool(saved)
 
 
 def is_lost(cluster: str, identity: str, context: ApplyContext) -> bool:

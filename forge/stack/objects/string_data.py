@@ -12,7 +12,10 @@ from forge.plan.objects import Object
 from forge.spec.redaction.values import MASK
 from forge.stack.objects.handover import is_written_by
 
-_QUOTED_VALUE = re.compile(r'(, got |patch: Invalid value: )(".*(?=": )|.*)', re.DOTALL)
+_QUOTED_VALUE = re.compile(r'(, got |patch: Invalid value: )(".*"(?=: )|.*)', re.DOTALL)
+_QUOTED_PATCH = re.compile(r'(patch: Invalid value: )(".*"(?=: )|.*)', re.DOTALL)
+_QUOTED_OBJECT = re.compile(r'(Invalid value: )"?[\w.*&()]*[{\[](.*["}\])](?=: )|.*)')
+"""A mapping or a list, printed as JSON or in Go's syntax, up to the reason for the refusal."""
 
 
 def with_data_only(manifest: Object) -> Object:
@@ -44,5 +47,14 @@ def data_claim(live: Object, manager: str) -> Object | None:
 
 
 def without_quoted_secrets(message: str) -> str:
-    """Mask the value that the server quotes when it cannot decode a Secret."""
-    return _QUOTED_VALUE.sub(rf"\1{MASK}", message) if re.search(r"Secret|\.stringData", message) else message
+    """Mask the value that the server quotes when it cannot decode a Secret, or any patched object."""
+    quoted = _QUOTED_VALUE if re.search(r"Secret|\.stringData", message) else _QUOTED_PATCH
+    return quoted.sub(rf"\1{MASK}", message)
+
+
+def without_quoted_object(message: str) -> str:
+    """Return the server's refusal of a patch without the parts of the live object that it quotes.
+
+    The lines after the first are a diff, as for a pod or a volume claim.
+    """
+    return _QUOTED_OBJECT.sub(rf"\1{MASK}", message.partition("\n")[0])

@@ -30,14 +30,18 @@ class PatchKeeper:
         self._earlier: list[StepOutput] = []
         self._before: tracking.Pending = {}
         leaves = resource.step.leaves()
-        self._may_change_anything = any(leaf.RUNS_COMMAND or leaf.EDITS_LIVE_OBJECTS for leaf in leaves)
+        self._may_change_anything = any(leaf.RUNS_COMMAND for leaf in leaves)
 
-    def before_run(self, *, is_edited: bool) -> None:
-        """Take back the patches that were edited or removed, and later ones on an edited step's objects."""
+    def before_run(self, *, is_edited: bool) -> bool:
+        """Take back the patches that were edited or removed, and later ones on an edited step's objects.
+
+        Returns whether there was a patch of the first sort, which may concern any object.
+        """
         if not self._all:
-            return
+            return False
         kube, files, cluster = self._view.kube, self._context.files, self._resource.cluster
-        tracking.take_back(self._undeclared(), cluster, self._context)
+        undeclared = [output for output in self._undeclared() if saved.load(output, files)]
+        tracking.take_back(undeclared, cluster, self._context)
         before = keys_before(self._key, self._view.steps)
         self._earlier = list(
             saved.outputs_in((self._records[key] for key in before if key in self._records), cluster)
@@ -58,6 +62,7 @@ class PatchKeeper:
         )
         with suppress(OperationFailed):  # the objects may be unreadable until a command has run
             self._before = tracking.pending_in(self._earlier, among, kube, files)
+        return bool(undeclared)
 
     def after_run(self, done: StepResult) -> None:
         """Record which fields of earlier patches the step has set. A difference in those is no drift."""

@@ -1,7 +1,7 @@
 """Make a JSON patch (RFC 6902) safe to repeat: leave out the operations whose work is done. No I/O."""
 
 import copy
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -9,9 +9,10 @@ from forge.plan.objects import Object
 from forge.threads import IMPORT_LOCK
 
 type Operation = Mapping[str, Any]
+type DryRun = Callable[[Operation], Object | None]
+"""Returns the live object as the server would store it after one operation, or None if the server refuses."""
 
 _WITH_VALUE = ("add", "replace", "test")
-_QUANTITIES = ("limits", "requests", "sizeLimit", "divisor")
 _MAPPINGS = ("data", "stringData", "binaryData", "labels", "annotations")
 """The fields whose keys may be numbers, which are then no indexes."""
 
@@ -40,7 +41,7 @@ def appends(patch: Any) -> bool:
     return isinstance(patch, list) and any(one["op"] == "add" and one["path"].endswith("/-") for one in patch)
 
 
-def needed_operations(operations: Sequence[Operation], live: Object) -> list[Operation]:
+def needed_operations(operations: Sequence[Operation], live: Object, dry_run: DryRun) -> list[Operation]:
     """Return the operations to send, or none if the object is as they would leave it."""
     with IMPORT_LOCK:
         import jsonpatch
@@ -51,15 +52,17 @@ def needed_operations(operations: Sequence[Operation], live: Object) -> list[Ope
     is_broken = False
     for group in _groups(operations):
         first = group[0]
-        parent = resolve_pointer(patched, first["path"].rpartition("/")[0], None)
+        parent_path = first["path"].rpartition("/")[0]
+        parent = resolve_pointer(patched, parent_path, None)
         if first["op"] == "remove" and resolve_pointer(patched, first["path"], None) is None:
             continue
-        if (
-            first["op"] == "add"
-            and isinstance(parent, list)
-            and _holds(parent, [op["value"] for op in group])
-        ):
-            continue
+        if first["op"] == "add" and isinstance(parent, list):
+            if _has_run(parent, [op["value"] for op in group]):
+                continue
+            if isinstance(first["value"], dict) and _has_item(
+                parent, first["value"], parent_path, live, dry_run
+            ):
+                continue
         needed += group
         if first["op"] == "test":
             continue  # it may test for the value that an earlier run has replaced
@@ -113,33 +116,55 @@ def is_value_of(name: Any, text: Any) -> bool:
     return name.startswith("-") and "=" not in name and not text.startswith("-")
 
 
-def _holds(items: Sequence[Any], values: Sequence[Any]) -> bool:
+def _has_run(items: Sequence[Any], values: Sequence[Any]) -> bool:
     starts = range(len(items) - len(values) + 1)
-    return any(_covers(list(items[start : start + len(values)]), list(values)) for start in starts)
+    return any(items[start : start + len(values)] == values for start in starts)
 
 
-def _covers(stored: Any, written: Any) -> bool:
-    """Whether a stored value is the written one, apart from defaults that the server has added or dropped."""
-    if isinstance(stored, dict) and isinstance(written, dict):
-        return all(_has_field(stored, key, one) for key, one in written.items())
-    if isinstance(stored, list) and isinstance(written, list):
-        return len(stored) == len(written) and all(map(_covers, stored, written, strict=True))
-    return bool(stored == written)
+def _has_item(items: Sequence[Any], written: Object, path: str, live: Object, dry_run: DryRun) -> bool:
+    """Whether the list at *path* has an item as the server would store it, with its defaults and spellings.
 
-
-def _has_field(stored: Mapping[str, Any], key: str, written: Any) -> bool:
-    if key not in stored:
-        return not written
-    if key in _QUANTITIES:  # the server stores 0.5 as 500m
-        with suppress(ValueError):
-            return _covers(_amounts(stored[key]), _amounts(written))
-    return _covers(stored[key], written)
-
-
-def _amounts(value: Any) -> Any:
+    The server is asked to replace an item, because it may refuse to add a second one of the same name.
+    """
     with IMPORT_LOCK:
-        from kubernetes.utils.quantity import parse_quantity
+        from jsonpointer import resolve_pointer
 
-    if isinstance(value, dict):
-        return {key: _amounts(one) for key, one in value.items()}
-    return parse_quantity(str(value))
+    stored_items = resolve_pointer(live, path, None)
+    if not isinstance(stored_items, list):
+        return False
+    candidates = [one for one in items if isinstance(one, dict) and one.get("name") == written.get("name")]
+    if "name" in written and any(_has_only_gained(one, written, written) for one in candidates):
+        return True
+    for index in reversed(range(len(stored_items))):
+        if stored_items[index] not in candidates:
+            continue
+        result = dry_run({"op": "replace", "path": f"{path}/{index}", "value": written})
+        result_items = resolve_pointer(result, path, None) if result else None
+        # The server refuses or drops a duplicate, so the item may be one of the other candidates.
+        if not isinstance(result_items, list) or len(result_items) != len(stored_items):
+            continue
+        as_stored = result_items[index]
+        if "name" not in written:
+            return as_stored in candidates
+        return any(_has_only_gained(one, as_stored, written) for one in candidates)
+    return False
+
+
+def _has_only_gained(present: Any, as_stored: Any, written: Any) -> bool:
+    """Whether a value equals *as_stored*, the server's form of *written*, in each written field."""
+    if written and all(isinstance(one, dict) for one in (present, as_stored, written)):
+        return all(_has_only_gained(present.get(key), as_stored.get(key), written[key]) for key in written)
+    if written and all(map(has_names, (present, as_stored, written))):
+        return _has_only_gained(by_name(present), by_name(as_stored), by_name(written))
+    return bool(present == as_stored)
+
+
+def has_names(value: Any) -> bool:
+    """Whether a value is a list of items with distinct names."""
+    if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
+        return False
+    return len({item.get("name") for item in value if isinstance(item.get("name"), str)}) == len(value)
+
+
+def by_name(items: Sequence[Object]) -> dict[str, Object]:
+    return {item["name"]: item for item in items}

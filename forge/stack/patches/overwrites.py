@@ -11,7 +11,8 @@ from typing import Any
 
 from forge.frozen import Frozen
 from forge.plan.objects import Object
-from forge.stack.patches.json_patch import is_value_of
+from forge.stack.patches.dns_zones import without_own_zones
+from forge.stack.patches.json_patch import by_name, has_names, is_value_of
 
 type Segment = str | dict[str, Any]
 
@@ -28,7 +29,8 @@ class Overwrite(Frozen):
 
 
 def patchable(live: Object) -> Object:
-    """Return a copy of an object without its status and the metadata that the server maintains."""
+    """Return a copy of an object without its status, the server's own metadata, and Forge's DNS zones."""
+    live = without_own_zones(live)
     metadata = {key: value for key, value in live["metadata"].items() if key in _PATCHABLE_METADATA}
     content = {key: value for key, value in live.items() if key not in ("apiVersion", "kind", "status")}
     return copy.deepcopy(content | {"metadata": {"labels": {}, "annotations": {}} | metadata})
@@ -41,8 +43,9 @@ def overwrites(before: Any, after: Any, path: Sequence[Segment] = ()) -> Iterato
     if isinstance(before, dict) and isinstance(after, dict):
         for key in before | after:
             yield from overwrites(before.get(key), after.get(key), [*path, key])
-    elif _has_names(before) and _has_names(after):
-        old, new = ({item["name"]: item for item in side} for side in (before, after))
+    elif has_names(before) and has_names(after):
+        old = by_name(before)
+        new = by_name(after)
         for position, name in enumerate(old | new):
             if name in new:
                 yield from overwrites(old.get(name), new[name], [*path, {"name": name}])
@@ -79,12 +82,6 @@ def value_at(content: Any, path: Sequence[Segment]) -> Any:
 
 def _has_name(segment: Segment) -> bool:
     return isinstance(segment, dict) and "name" in segment
-
-
-def _has_names(value: Any) -> bool:
-    if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
-        return False
-    return len({item.get("name") for item in value if isinstance(item.get("name"), str)}) == len(value)
 
 
 def _added_items(before: Any, after: Any) -> list[Any]:

@@ -12,17 +12,20 @@ from forge.errors import OperationFailed
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
 from forge.stack.objects.handover import HELM_MANAGER
-from forge.stack.objects.string_data import without_quoted_secrets
-from forge.stack.patches.json_patch import first_failure, needed_operations
+from forge.stack.objects.string_data import without_quoted_object, without_quoted_secrets
+from forge.stack.patches.dns_zones import keeping_own_zones, without_own_zones
+from forge.stack.patches.json_patch import Operation, first_failure, needed_operations
 from forge.stack.patches.overwrites import Overwrite, overwrites, patchable, restored
 
 MANAGER = "praxis-forge-patch"
 _ATTEMPTS = 8
+_REFUSED = "FG0735"
+"""The server has judged a request, unlike one that got no answer or lacked a permission."""
 
 
 def preview(kube: Kube, live: Object, body: Any) -> Object:
     """Return the object as the patch would leave it. Nothing is changed."""
-    change = _change(body, live)
+    change = _change(kube, body, live)
     return _send(kube, live, change, dry_run=True) if change else live
 
 
@@ -41,7 +44,7 @@ def write_patch(
         on_change(before, expected)
         if not expected:
             return before, before
-        after = _send(kube, before, _change(body, before))
+        after = _send(kube, before, _change(kube, body, before))
         on_change(before, _differences(before, after))  # a dry run does not allocate a port, for example
         return before, after
 
@@ -63,8 +66,16 @@ def write_originals(kube: Kube, live: Object, changes: Iterable[Overwrite]) -> N
         _return_ownership(kube, *written)
 
 
-def _change(body: Any, live: Object) -> Any:
-    return needed_operations(body, live) if isinstance(body, list) else body
+def _change(kube: Kube, body: Any, live: Object) -> Any:
+    def dry_run(operation: Operation) -> Object | None:
+        try:
+            return _send(kube, live, [operation], dry_run=True)
+        except OperationFailed as error:
+            if error.code == _REFUSED and not error.is_transient:
+                return None
+            raise
+
+    return needed_operations(body, without_own_zones(live), dry_run) if isinstance(body, list) else body
 
 
 def _differences(before: Object, after: Object) -> list[Overwrite]:
@@ -84,6 +95,7 @@ def _replacements(present: Object, wanted: Object, prefix: str) -> list[Object]:
 def _send(kube: Kube, live: Object, change: Object | Sequence[Any], *, dry_run: bool = False) -> Object:
     """Patch the given version of an object. The server refuses that if the object has changed since."""
     version = live["metadata"]["resourceVersion"]
+    change = keeping_own_zones(change, live)
     if isinstance(change, dict):
         change = {**change, "metadata": {**(change.get("metadata") or {}), "resourceVersion": version}}
     else:
@@ -93,7 +105,7 @@ def _send(kube: Kube, live: Object, change: Object | Sequence[Any], *, dry_run: 
     except OperationFailed as error:
         # The server does not say which operation of a JSON patch has failed.
         failure = "" if isinstance(change, dict) else first_failure(change, live)
-        error.why = failure or without_quoted_secrets(error.why)
+        error.why = failure or without_quoted_object(without_quoted_secrets(error.why))
         raise
 
 

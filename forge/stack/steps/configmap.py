@@ -50,7 +50,7 @@ class ConfigMapStep(DataStep):
             # A ConfigMap's `data` holds only UTF-8 text. Other files go into `binaryData`, as with kubectl.
             except UnicodeDecodeError:
                 binary[key] = b64encode(content).decode()
-        return {"data": data, **({"binaryData": binary} if binary else {})}
+        return {"data": data, "binaryData": binary}
 
     def problems(self, environment: Environment, source: Source, path: Path) -> Iterable[Problem]:
         return duplicate_entries(source, path, data=self.data, files=self.files)

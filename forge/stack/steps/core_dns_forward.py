@@ -10,7 +10,7 @@ from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.objects import ObjectRef, StepOutput
 from forge.spec.fields import AnyZone, Upstream
 from forge.stack.coredns import await_coredns, read_corefile, write_corefile
-from forge.stack.corefile import with_forward_zone, without_zone
+from forge.stack.corefile import forwards, with_forward_zone, without_zone
 from forge.stack.inputs import StepInput
 from forge.stack.step import StepSources
 from forge.stack.task import RunnableStep, StepResult, StepTask
@@ -19,6 +19,8 @@ from forge.stack.task import RunnableStep, StepResult, StepTask
 @final
 class CoreDnsForwardStep(RunnableStep):
     """Configures the cluster's CoreDNS to forward the queries for a DNS zone to other servers."""
+
+    DRIFT = "its zone in the Corefile was changed"
 
     type: Literal["core-dns-forward"] = Field(description="Forward a DNS zone.")
     zone: AnyZone = Field(description="DNS zone; may be a single label.")
@@ -67,4 +69,4 @@ class CoreDnsForwardStep(RunnableStep):
 
     def is_edited(self, sources: StepSources) -> bool:
         corefile = read_corefile(sources.lab.kube(sources.resource.cluster))
-        return corefile is not None and with_forward_zone(corefile, self.zone, self.upstreams) != corefile
+        return corefile is not None and not forwards(corefile, self.zone, self.upstreams)

@@ -22,6 +22,7 @@ class DeleteStep(RunnableStep):
     """Deletes a resource, or those in a manifest. Missing resources are ignored."""
 
     SHOWN = ("resource", "path")
+    DELETES = True
     TEMPLATED = ("resource", "path")
     DECLARES_NOTHING = True
 

@@ -61,6 +61,8 @@ class ExecStep(RunnableStep):
     RUNS_COMMAND = True
     USES_PROGRAMS = True
 
+    DRIFT = "its `unless` command fails, or its capture or one of its files is missing"
+
     type: Literal["exec"] = Field(description="Run a command.")
     command: tuple[NonBlank, ...] = Field(min_length=1, repr=False, description="Program and arguments.")
     env: Mapping[Variable, EnvValue] = Field(

@@ -8,14 +8,17 @@ from typing import Any, Literal, final
 from pydantic import Field
 
 from forge.durations import seconds
+from forge.errors import OperationFailed, Unhealthy
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef, StepOutput
 from forge.spec.fields import Duration, NonBlank, RelativePath, StepLabel
 from forge.stack.inputs import StepInput
+from forge.stack.polling import await_object
 from forge.stack.step import StepSources
 from forge.stack.task import RunnableStep, StepResult, StepTask
 
+_FORBIDDEN = "FG0755"
 _UNREADABLE = (IndexError, ValueError, KeyError, TypeError)
 
 
@@ -55,6 +58,7 @@ class KubeconfigStep(RunnableStep):
 
         The step expires, and so runs again, halfway through the token's lifetime.
         """
+        self._await_account(task)
         now = task.context.tools.now()
         token = task.kube.token(self.namespace, self.service_account, seconds(self.lifetime))
         access = task.context.clusters.access(task.cluster)
@@ -64,6 +68,25 @@ class KubeconfigStep(RunnableStep):
             outputs=outputs,
             expires_at=now + max(0.0, _token_expiry(token, now + seconds(self.lifetime)) - now) / 2,
         )
+
+    def _await_account(self, task: StepTask) -> None:
+        """Wait for the account, which a controller may create. Raises Unhealthy FG0749."""
+
+        def missing() -> str:
+            try:
+                if task.kube.get("v1", "ServiceAccount", self.namespace, self.service_account):
+                    return ""
+            except OperationFailed as error:
+                if error.code != _FORBIDDEN:
+                    raise
+                return ""  # a role may issue tokens for an account that it cannot read
+            return f"there is no ServiceAccount {self.namespace}/{self.service_account} yet"
+
+        if reason := await_object(task, missing):
+            hint = "check serviceAccount and namespace, or give the step a longer timeout"
+            raise Unhealthy(
+                "FG0749", f"{task.name}: no token can be issued", why=reason, hint=hint, changed=False
+            )
 
     def is_edited(self, sources: StepSources) -> bool:
         """Whether the account exists with another UID than the token's, which the cluster then refuses."""

@@ -3,29 +3,39 @@
 from collections.abc import Iterable, Mapping
 from functools import partial
 from operator import not_
-from typing import Annotated, Any, Literal, Self, final
+from typing import TYPE_CHECKING, Annotated, Any, Literal, Self, final
 
 from pydantic import Field, WithJsonSchema, model_validator
 
-from forge.errors import Unhealthy
+from forge.errors import Unhealthy, UsageError
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
 from forge.spec.fields import Duration, NonBlank, StepLabel, field_error, missing_field_error
+from forge.spec.parser.nodes import Path
+from forge.spec.problems import Problem
+from forge.spec.source import Source
 from forge.spec.typed_values import for_patch
+from forge.stack.coredns import mark_zones
+from forge.stack.corefile import CONFIG_MAP
 from forge.stack.inputs import StepInput
 from forge.stack.objects.other_labs import other_lab, taken
-from forge.stack.patches import saved, tracking
+from forge.stack.patches import saved, status, tracking
 from forge.stack.patches.json_patch import appends, mistake_in
 from forge.stack.patches.overwrites import Overwrite
 from forge.stack.patches.saved import PatchedObject, SavedPatch
 from forge.stack.patches.writing import preview, write_patch
-from forge.stack.polling import poll
-from forge.stack.readiness.conditions import WaitState
+from forge.stack.polling import await_object
 from forge.stack.step import ObjectLookup, StepSources
 from forge.stack.task import RunnableStep, StepResult, StepTask
 
-_MAX_INTERVAL_S = 0.5
+if TYPE_CHECKING:
+    from forge.spec.model import Environment
+
+_NEEDS_OBJECTS = "a patch needs kind/name, a kind and a selector, or a cluster-scoped kind"
+_OBJECTS_HELP = (
+    "for example resource: deployment/web, resource: deployments with a selector, or resource: nodes"
+)
 
 
 @final
@@ -40,7 +50,9 @@ class PatchStep(RunnableStep):
     IS_RECHECKED = True
 
     type: Literal["patch"] = Field(description="Patch an object that exists.")
-    resource: NonBlank = Field(description="Resource as kind/name, or a kind with `selector`.")
+    resource: NonBlank = Field(
+        description="kind/name, a kind with `selector`, or a cluster-scoped kind for all its objects."
+    )
     selector: NonBlank | None = Field(
         default=None, exclude_if=not_, description="Label selector such as app=web. Each match is patched."
     )
@@ -56,11 +68,11 @@ class PatchStep(RunnableStep):
 
     @model_validator(mode="after")
     def _can_be_repeated(self) -> Self:
-        if ("/" in self.resource) == bool(self.selector) and "{{" not in self.resource:
-            help_ = "for example resource: deployment/web, or resource: nodes with a selector"
-            raise missing_field_error(
-                "FG0104", "a patch needs either kind/name, or a kind and a selector", help_
-            )
+        is_named = "/" in self.resource
+        if "{{" not in self.resource and (
+            self.selector if is_named else self.namespace and not self.selector
+        ):
+            raise missing_field_error("FG0104", _NEEDS_OBJECTS, _OBJECTS_HELP)
         if not self.patch or not isinstance(self.patch, (dict, list)):
             help_ = "paste the JSON of `kubectl patch -p` without its outer quotes"
             raise field_error("FG0104", "`patch` must be a mapping or a list, and not empty", help_)
@@ -68,6 +80,14 @@ class PatchStep(RunnableStep):
             if mistake := mistake_in(operation if isinstance(operation, dict) else {}):
                 raise field_error("FG0104", *mistake)
         return self
+
+    def problems(self, environment: Environment, source: Source, path: Path) -> Iterable[Problem]:
+        if advice := self._advice_on_status():
+            yield source.problem(status.CODE, status.PROBLEM, (*path, "patch"), help=advice)
+
+    def _advice_on_status(self) -> str:
+        part = status.status_part(self.patch)
+        return status.advice(part, self.resource, self.selector, self.namespace) if part else ""
 
     def inputs(self) -> Iterable[StepInput]:
         return ()
@@ -86,9 +106,14 @@ class PatchStep(RunnableStep):
 
     def run(self, task: StepTask) -> StepResult:
         """Wait for the objects and patch them. Raises Unhealthy FG0882 if none appears in time."""
+        if advice := self._advice_on_status():  # a template has given the operation its path
+            raise UsageError(status.CODE, f"{task.name}: {status.PROBLEM}", hint=advice, changed=False)
         output = self.effect(task.resource)
         patch = saved.load(output, task.files) or SavedPatch(self.patch)
         objects = self._await_objects(task, patch)
+        if any(ObjectRef.of(live).identity == CONFIG_MAP.identity for live in objects):
+            mark_zones(_recorded_zones(task), task.kube)
+            objects = self._matches(task.view)
         task.intend((output,))
         others: list[SavedPatch] = []
         for other in set(saved.outputs_in(task.context.records().values(), task.cluster)) - {output}:
@@ -110,32 +135,43 @@ class PatchStep(RunnableStep):
     def _await_objects(self, task: StepTask, patch: SavedPatch) -> list[Object]:
         found: list[Object] = []
 
-        def check() -> tuple[WaitState, str]:
+        def missing() -> str:
+            if self._means_whole_namespace(task.view):
+                why = f"{self.resource} is a namespaced kind"
+                raise UsageError(
+                    "FG0104", f"{task.name}: {_NEEDS_OBJECTS}", why=why, hint=_OBJECTS_HELP, changed=False
+                )
             found[:] = self._matches(task.view)
             # The patch itself may have changed the label by which its objects were selected.
             if found or (
                 self.selector and any(task.kube.get(*one.address) for one in patch.objects.values())
             ):
-                return WaitState.MET, ""
+                return ""
             target = f"{self.resource} with {self.selector}" if self.selector else self.resource
-            return WaitState.WAITING, f"there is no {target} yet"
+            return f"there is no {target} yet"
 
-        state, reason = poll(task, check, _MAX_INTERVAL_S)
-        if state is not WaitState.MET:
+        if reason := await_object(task, missing):
             raise Unhealthy(
                 "FG0882",
                 f"{task.name}: there is nothing to patch",
-                why=f"after {self.timeout}: {reason}",
+                why=reason,
                 hint="check resource, namespace and selector; a patch never creates an object",
                 changed=False,
             )
         return found
 
+    def _means_whole_namespace(self, view: ObjectLookup) -> bool:
+        if self.selector or "/" in self.resource:
+            return False
+        return any(ref.namespace for ref in view.resolve(self.resource, self.namespace))
+
     def _matches(self, view: ObjectLookup) -> list[Object]:
+        if self._means_whole_namespace(view):
+            return []
         return list(view.find(self.resource, self.namespace, self.selector or ""))
 
     def patched_objects(self, view: ObjectLookup) -> list[ObjectRef]:
-        if self.selector:
+        if "/" not in self.resource:
             return list(map(ObjectRef.of, self._matches(view)))
         return view.resolve(self.resource, self.namespace)
 
@@ -163,3 +199,11 @@ class PatchStep(RunnableStep):
 
     def may_install_cni(self) -> bool:
         return True
+
+
+def _recorded_zones(task: StepTask) -> list[str]:
+    zones = []
+    for record in task.context.records().values():
+        if record.key.cluster == task.cluster:
+            zones += [output.name for output in record.outputs if output.kind == "zone"]
+    return zones

@@ -21,6 +21,8 @@ class TemplateFileStep(RunnableStep):
     SHOWN = ("target",)
     TEMPLATED = ("source", "target")
 
+    DRIFT = "its file differs from the rendered template"
+
     type: Literal["template-file"] = Field(description="Render a file.")
     source: RelativePath = Field(description="The template.")
     target: RelativePath = Field(description="Output file, replaced atomically.")

@@ -19,7 +19,7 @@ from forge.cli.main import run
 from forge.host.kube.session import ApiSession
 from forge.host.tools.adapter import LabTools
 from forge.state.store import StateStore
-from tests.forge.kit.praxis_forge import Forge
+from tests.forge.kit.praxis_forge import Forge, checked
 from tests.kit.docker_engine import USER
 
 _WARM_UP = "tests.forge.kit.forge_warm_up"
@@ -28,14 +28,13 @@ _PROCESSES.set_forkserver_preload([__name__, "pytest", _WARM_UP])
 
 
 class ForkedForge(Forge):
-    def __call__(self, *arguments, check=0, kill=None):
+    def __call__(self, *arguments, check=0, unsettled=False, kill=None):
         """kill: (n, seconds) sends SIGKILL that long after the start of the n-th write, API call or command.
 
         Counting starts at the first write of the state.
         """
         done = self._fork(arguments, partial(_arm, *kill) if kill else None)
-        assert check in (None, done.returncode), f"exit {done.returncode}\n{done.stdout}\n{done.stderr}"
-        return done
+        return checked(done, check, unsettled)
 
     def killed_at(self, point, *arguments):
         """Run a command and kill it after the point-th write of its state. Returns False if it had fewer."""

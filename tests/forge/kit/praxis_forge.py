@@ -14,6 +14,19 @@ from typing import Any
 
 from tests.kit.eventually import eventually
 
+UNSETTLED = "does not stay as `up` left it"
+
+
+def checked(done, exit_code, unsettled):
+    """Check a command's exit code, unless that is None, and whether `up` warned of a step that is planned again.
+
+    A test must expect that warning, because it usually shows a fault in Forge.
+    """
+    told = f"exit {done.returncode}\n{done.stdout}\n{done.stderr}"
+    assert exit_code in (None, done.returncode), told
+    assert (UNSETTLED in " ".join(told.split())) is unsettled, told
+    return done
+
 
 @dataclass
 class Forge:
@@ -33,8 +46,10 @@ class Forge:
             **self.env,
         }
 
-    def __call__(self, *arguments: str, check: int | None = 0) -> subprocess.CompletedProcess[str]:
-        """Runs a command. check: the exit code it must have; None takes any."""
+    def __call__(
+        self, *arguments: str, check: int | None = 0, unsettled: bool = False
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a command. `checked` describes the options."""
         done = subprocess.run(
             [sys.executable, "-m", "forge", *arguments],
             cwd=self.folder,
@@ -44,10 +59,7 @@ class Forge:
             timeout=self.timeout_s,
             check=False,
         )
-        assert check is None or done.returncode == check, (
-            f"exit {done.returncode}\n{done.stdout}\n{done.stderr}"
-        )
-        return done
+        return checked(done, check, unsettled)
 
     def data(self, *arguments: str, check: int | None = 0) -> Any:
         """Run a command and return `data` from its JSON output."""

@@ -10,7 +10,11 @@ PAGES = SPEC.parent / "explain"
 
 
 def test_codes_and_pages_are_the_same() -> None:
-    files = (*SPEC.rglob("*.py"), *SPEC.parent.glob("stack/steps/*.py"))
+    files = (
+        *SPEC.rglob("*.py"),
+        *SPEC.parent.glob("stack/steps/*.py"),
+        SPEC.parent / "stack/patches/status.py",
+    )
     used = {code for file in files for code in re.findall(r'"(FG01\d\d)"', file.read_text("utf-8"))}
     assert used == {page.stem for page in PAGES.glob("FG01*.md")}
 

@@ -14,6 +14,11 @@ def add(path, *values):
     return [{"op": "add", "path": path, "value": value} for value in values]
 
 
+def needed(operations, live):
+    """Ask a server that stores everything as it is written. tests/real/test_forge_patches.py has a real one."""
+    return needed_operations(operations, live, lambda operation: jsonpatch.apply_patch(live, [operation]))
+
+
 LIVE = {"args": ["--set", "a"], "ports": [{"port": 80, "protocol": "TCP"}], "size": 1}
 
 
@@ -23,7 +28,8 @@ LIVE = {"args": ["--set", "a"], "ports": [{"port": 80, "protocol": "TCP"}], "siz
         (add("/args/-", "--v"), {"args": ["--set", "a", "--v"]}),
         (add("/args/-", "--set", "b"), {"args": ["--set", "a", "--set", "b"]}),
         (add("/args/0", "--v"), {"args": ["--v", "--set", "a"]}),
-        (add("/ports/-", {"port": 80}), {}),
+        (add("/ports/-", {"port": 80, "protocol": "TCP"}), {}),
+        (add("/ports/-", {"port": 80}), {"ports": [*LIVE["ports"], {"port": 80}]}),
         ([{"op": "remove", "path": "/absent"}], {}),
         (
             [{"op": "test", "path": "/size", "value": 1}, {"op": "replace", "path": "/size", "value": 2}],
@@ -33,18 +39,31 @@ LIVE = {"args": ["--set", "a"], "ports": [{"port": 80, "protocol": "TCP"}], "siz
     ],
 )
 def test_a_json_patch_does_its_work_once(operations, changed):
-    patched = jsonpatch.apply_patch(LIVE, needed_operations(operations, LIVE))
+    patched = jsonpatch.apply_patch(LIVE, needed(operations, LIVE))
     assert patched == LIVE | changed
-    assert needed_operations(operations, patched) == []
+    assert needed(operations, patched) == []
 
 
-@pytest.mark.parametrize(("written", "is_held"), [(0.5, True), ("0.5", True), ("500m", True), (1, False)])
-def test_a_quantity_is_held_in_any_spelling(written, is_held):
-    def sidecar(cpu):
-        return {"name": "side", "resources": {"limits": {"cpu": cpu}}}
+def test_a_refused_replacement_means_another_item():
+    operations = add("/ports/-", {"port": 80})
+    assert needed_operations(operations, LIVE, lambda _: None) == operations
 
-    needed = needed_operations(add("/containers/-", sidecar(written)), {"containers": [sidecar("500m")]})
-    assert (needed == []) is is_held
+
+@pytest.mark.parametrize(
+    ("fields", "is_refused"),
+    [
+        ("resource: node/a, patch: {status: {capacity: {gpu: '4'}}}", True),
+        ("resource: nodes, patch: [{op: add, path: /status/capacity/gpu, value: '4'}]", True),
+        ("resource: node/a, patch: [{op: remove, path: /status}]", True),
+        ("resource: node/a, patch: {status: {}, spec: {unschedulable: true}}", False),
+        ("resource: node/a, patch: [{op: add, path: /status, value: {}}]", False),
+        ("resource: node/a, patch: [{op: test, path: /status/phase, value: a}]", False),
+        ("resource: cm/a, patch: [{op: add, path: /data/status, value: a}]", False),
+    ],
+)
+def test_a_patch_of_status_is_refused(fields, is_refused):
+    found = problems(f"  stacks: {{s: {{steps: [{{type: patch, {fields}}}]}}}}\n")
+    assert ("FG0138" in str(found)) is is_refused
 
 
 @pytest.mark.parametrize(
@@ -64,7 +83,9 @@ def test_a_flag_is_taken_back_with_its_own_value(added, later):
         ("resource: cm/a, patch: [{op: move, from: /a, path: /b}]", False),
         ("resource: cm/a, patch: [{op: add, path: /b}]", False),
         ("resource: cm/a, patch: '{}'", False),
-        ("resource: cm, patch: {a: b}", False),
+        ("resource: cm, namespace: a, patch: {a: b}", False),
+        ("resource: cm/a, selector: a=b, patch: {a: b}", False),
+        ("resource: nodes, patch: {a: b}", True),
         ("resource: cm, selector: a=b, patch: {a: b}", True),
     ],
 )

@@ -3,15 +3,19 @@
 import base64
 import json
 import os
+import re
 import secrets
 import subprocess
+from copy import deepcopy
 
 import yaml
 
+from forge.stack.pods.in_place import RESTARTED_AT
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.real.composition import model
 
 FOREIGN = {"v": "0", "w": "0"}
+COREFILE = "hub Corefile"
 
 
 class TwoClusterLab:
@@ -38,13 +42,15 @@ class TwoClusterLab:
         (self.folder / "kubeconfig").write_text(json.dumps(merged))
         namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "LAB"}}
         foreign = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "foreign"}, "data": FOREIGN}
+        account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default-of-lab"}}
+        self.set_corefile(model.COREFILE)
         for cluster in kubeconfigs:
             self.kubectl(
                 cluster,
                 "create",
                 "--validate=false",
                 "-f-",
-                stdin=json.dumps(namespace) + json.dumps(foreign),
+                stdin=json.dumps(namespace) + json.dumps(foreign) + json.dumps(account),
             )
 
     def run(self, *argv, stdin=""):
@@ -72,24 +78,59 @@ class TwoClusterLab:
             (self.folder / path).parent.mkdir(parents=True, exist_ok=True)
             (self.folder / path).write_text(text.replace("LAB", self.name))
 
-    def snapshot(self):
-        """Return the comparable content of every object, by `CLUSTER KIND/NAME`."""
+    def corefile(self):
+        return self.kubectl("hub", "get", "configmap/coredns", "-nkube-system", "-ojsonpath={.data.Corefile}")
+
+    def set_corefile(self, text):
+        """All labs share the hub's Corefile, so each must put its own there before it goes on."""
+        metadata = {"name": "coredns", "namespace": "kube-system"}
+        made = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"Corefile": text}}
+        self.kubectl(
+            "hub",
+            "apply",
+            "--server-side",
+            "--force-conflicts",
+            "--validate=false",
+            "-f-",
+            stdin=json.dumps(made),
+        )
+
+    def objects(self, cluster, listed=None):
+        """Return the lab's objects in a cluster, or in kubectl's output *listed*, by `CLUSTER KIND/NAME`."""
+        kinds = "configmap,secret,deployment,serviceaccount,namespace"
+        listed = listed or self.kubectl(cluster, "get", kinds, "-ojson")
         found = {}
-        for cluster in ("hub", "spoke"):
-            listed = self.kubectl(
-                cluster, "get", "configmap,secret,deployment,serviceaccount,namespace", "-ojson"
-            )
-            for item in json.loads(listed.replace(self.name, "LAB"))["items"]:
-                meta = item["metadata"]
-                is_other_namespace = item["kind"] == "Namespace" and meta["name"] != "LAB-x"
-                is_standard = meta["name"].startswith(("sh.helm.", "kube-root-ca", "default"))
-                if not (is_other_namespace or is_standard):
-                    found[f"{cluster} {item['kind'].lower()}/{meta['name']}"] = item
-        account = found.get("spoke serviceaccount/agent", {}).get("metadata", {}).get("uid")
-        return {name: _comparable(item, account) for name, item in found.items()}
+        for item in json.loads(listed.replace(self.name, "LAB"))["items"]:
+            meta = item["metadata"]
+            is_other_namespace = item["kind"] == "Namespace" and meta["name"] != "LAB-x"
+            is_standard = meta["name"].startswith(("sh.helm.", "kube-root-ca", "default"))
+            if not (is_other_namespace or is_standard):
+                found[f"{cluster} {item['kind'].lower()}/{meta['name']}"] = item
+        return found
+
+    def snapshot(self):
+        """Return the comparable content of every object, and the server blocks of the hub's Corefile."""
+        self.last_objects = self.objects("hub") | self.objects("spoke")
+        account = self.last_objects.get("spoke serviceaccount/agent", {}).get("metadata", {}).get("uid")
+        found = comparable(self.last_objects, account)
+        return found | {COREFILE: {"blocks": _blocks(self.corefile())}}
+
+    def take_logs(self, steps):
+        """Return and delete what the commands have seen since the last call, as (step, objects) in time order."""
+        by_id = {step["id"]: step for step in steps}
+        logs = []
+        for path in sorted(self.folder.glob("seen-*.json")):
+            step = by_id.get(path.stem.split("-")[2])
+            if step is not None:
+                logs.append((step, self.objects(model.STACKS[step["stack"]], path.read_text())))
+            path.unlink()
+        return logs
 
     def tamper(self, name, content, rng):
         """Delete an object or change one of its fields, as someone with kubectl would."""
+        if name == COREFILE:
+            self.set_corefile(model.COREFILE)
+            return
         cluster, resource = name.split()
         keys = sorted(content.get("data", {}))
         if resource == "configmap/foreign":  # only what a patch has set is the lab's concern
@@ -105,7 +146,7 @@ class TwoClusterLab:
     def run_as_script(self, steps, inputs):
         """Do the steps with kubectl and helm alone."""
         self.write(steps, inputs)
-        captured = kubeconfig = ""
+        captured = kubeconfig = zones = ""
         for step in steps:
             cluster, kind = model.STACKS[step["stack"]], step["type"]
             if kind == "manifest":
@@ -117,9 +158,12 @@ class TwoClusterLab:
                     self.kubectl(cluster, "label", "--overwrite", "namespace", step["name"], "=".join(label))
             elif kind == "patch":
                 form = "json" if isinstance(step["patch"], list) else "strategic"
-                self.kubectl(
-                    cluster, "patch", step["resource"], f"--type={form}", "-p", json.dumps(step["patch"])
-                )
+                flags = [f"--type={form}", f"--namespace={step.get('namespace', 'LAB')}"]
+                self.kubectl(cluster, "patch", step["resource"], *flags, "-p", json.dumps(step["patch"]))
+            elif kind == "core-dns-forward":
+                zones += f"\n{step['zone']}:53 {{\nerrors\ncache 30\nforward . {step['upstreams'][0]}\n}}\n"
+            elif kind == "exec":
+                (self.folder / f"seen-0-{step['id']}.json").write_text(self.kubectl(cluster, *model.LOOK))
             elif kind == "capture":
                 captured = self.kubectl(cluster, "get", step["resource"], f"-ojsonpath={step['jsonpath']}")
             elif kind == "kubeconfig":
@@ -141,6 +185,8 @@ class TwoClusterLab:
                     step,
                     {model.CAPTURED: captured, "${env:TAG}": inputs["TAG"], model.KUBECONFIG: kubeconfig},
                 )
+        if zones:
+            self.set_corefile(self.corefile() + zones)
 
     def _apply_data(self, step, values):
         kind = {"configmap": "ConfigMap", "secret": "Secret"}[step["type"]]
@@ -148,6 +194,9 @@ class TwoClusterLab:
         if "from" in step:
             source = json.loads(self.kubectl("hub", "get", step["type"], step["from"]["name"], "-ojson"))
             made |= {key: source[key] for key in ("type", "data") if key in source}
+        elif "secretType" in step:
+            made["type"] = step["secretType"]
+            made["metadata"]["annotations"] = step["annotations"]
         else:
             data = {key: values.get(text, text) for key, text in (step.get("data") or step["files"]).items()}
             made["data"] = (
@@ -161,14 +210,27 @@ class TwoClusterLab:
         self.kubectl(cluster, "apply", "--validate=false", "-f-", stdin=text)
 
 
+def _blocks(corefile):
+    words = " ".join(re.sub(r"#.*", "", corefile).split())
+    return sorted(block.strip() for block in words.split("}") if block.strip())
+
+
+def comparable(objects, account=None):
+    return {name: _comparable(deepcopy(item), account) for name, item in objects.items()}
+
+
 def _comparable(item, account):
     """Drop what differs between two labs that were made alike. A token is replaced by whether it works."""
     found = {key: value for key, value in item.items() if key in ("type", "data", "spec")}
+    if item["metadata"]["name"] == "token":
+        found["data"] = {}  # a controller fills it in, sooner or later
     if item["kind"] == "Secret" and "value" in found["data"]:
         token = json.loads(base64.b64decode(found["data"]["value"]))["users"][0]["user"]["token"]
         claims = json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))
         found["data"] = {"value": claims["kubernetes.io"]["serviceaccount"]["uid"] == account}
     if item["kind"] == "Deployment":
+        template = found["spec"]["template"]["metadata"]
+        template.setdefault("annotations", {}).pop(RESTARTED_AT, None)
         # A strategic patch puts a new variable first, and an apply keeps the order that it finds.
         for container in found["spec"]["template"]["spec"]["containers"]:
             container["env"] = sorted(container.get("env", []), key=lambda variable: variable["name"])

@@ -21,11 +21,23 @@ NOT_GENERATED = {
     "template-file",
     "deployment",
     "service",
-    "exec",
     "delete",
 }
-NOT_GENERATED |= {"wait", "http-wait", "for-each", "core-dns-forward", "metallb-auto-pool"}
+NOT_GENERATED |= {"wait", "http-wait", "for-each", "metallb-auto-pool"}
 """The step types that only tests/real/convergence generates."""
+COREFILE = ".:53 {\n    errors\n}\n"
+SOURCES = (*(("configMapRef", name) for name in (*MAPS, "copy", "foreign", "charted")), *(("secretRef", name) for name in ("ca", "plain", "copy")))  # fmt: skip
+POD = "/spec/template/spec"
+ITEMS = (
+    (f"{POD}/tolerations/-", {"operator": "Exists"}),  # wider than the one that is there
+    (f"{POD}/tolerations/-", {"key": "spot", "operator": "Exists", "value": ""}),
+    (f"{POD}/containers/0/ports/-", {"containerPort": 90}),  # it gets a protocol
+    (f"{POD}/volumes/-", {"name": "conf", "configMap": {"name": "a"}}),  # it gets a mode
+    (f"{POD}/containers/-", {"name": "side", "image": "side:1", "resources": {"limits": {"cpu": 0.5}}}),
+)
+"""The list items that a JSON patch may add, each with its path."""
+LOOK = ("get", "configmap,secret,deployment", "-ojson")
+"""The arguments with which each `exec` step logs what it sees."""
 
 
 def _labels(rng, prefix):
@@ -44,7 +56,13 @@ def _deployment(name, rng):
     }
     if rng.random() < 0.5:
         container["env"] = [{"name": "MODE", "value": rng.choice("xy")}]
-    pod = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container]}}
+    container["envFrom"] = [{ref: {"name": one, "optional": True}} for ref, one in rng.sample(SOURCES, 4)]
+    container["ports"] = [{"containerPort": 80}]
+    lists = {
+        "tolerations": [{"key": "gpu", "operator": "Exists"}],
+        "volumes": [{"name": "tmp", "emptyDir": {}}],
+    }
+    pod = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container], **lists}}
     spec = {"replicas": 0, "selector": {"matchLabels": {"app": name}}, "template": pod}
     return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec}
 
@@ -78,6 +96,8 @@ def _patch(rng, step_id):
     workload = rng.choice(("deployment/web", "deployment/charted"))
     config = "configmap/" + rng.choice((*MAPS, "foreign", "foreign", "charted", "copy"))
     variable = {"name": rng.choice(("MODE", "EXTRA")), "value": step_id}
+    item_path, item = rng.choice(ITEMS)
+    corefile = f".:53 {{\n    {step_id}\n}}" + rng.choice(("", "\n"))
     resource, patch = rng.choice(
         [
             (config, {"data": {rng.choice("vwz"): rng.choice(("1", step_id))}}),
@@ -103,9 +123,14 @@ def _patch(rng, step_id):
                 ],
             ),
             ("namespace/LAB-x", {"metadata": {"labels": {"p": step_id}}}),
+            (workload, [{"op": "add", "path": item_path, "value": item}]),
+            (workload, [{"op": "add", "path": item_path, "value": item}]),
+            ("configmap/coredns", {"data": {"Corefile": corefile}}),
+            ("configmap/coredns", [{"op": "replace", "path": "/data/Corefile", "value": corefile}]),
         ]
     )
-    return {"resource": resource, "patch": patch}
+    where = {"namespace": "kube-system"} if resource == "configmap/coredns" else {}
+    return {"resource": resource, "patch": patch, **where}
 
 
 def _configmap(rng, _):
@@ -123,6 +148,11 @@ def _secret(rng, _):
             {"name": "copy", "from": {"cluster": "hub", "name": "ca"}},
             {"name": "spoke", "files": {"value": KUBECONFIG}},
             {"name": "plain", "data": _data(rng)},
+            {
+                "name": "token",
+                "secretType": "kubernetes.io/service-account-token",
+                "annotations": {"kubernetes.io/service-account.name": "default-of-lab"},
+            },
         ]
     )
 
@@ -139,6 +169,8 @@ GENERATORS = {
     "configmap": _configmap,
     "secret": _secret,
     "helm": _helm,
+    "exec": lambda _, step_id: {"command": ["sh", "-c", f"kubectl {' '.join(LOOK)} >seen-$(date +%s%N)-{step_id}.json"]},
+    "core-dns-forward": lambda rng, _: {"zone": rng.choice(("x.test", "y.test")), "upstreams": [f"10.0.0.{rng.randint(1, 2)}"]},
     "capture": lambda rng, _: {"resource": f"configmap/{rng.choice(MAPS)}", "jsonpath": "{.data.v}", "key": "k", "follow": True},
     "kubeconfig": lambda *_: {"serviceAccount": "agent", "namespace": "LAB", "target": KUBECONFIG, "address": "host"},
 }  # fmt: skip
@@ -180,7 +212,7 @@ def made_by(step):
 
 def _is_valid(steps):
     """Whether a script that runs the steps in order would succeed, and reads only values that are final."""
-    present = {cluster: {"configmap/foreign"} for cluster in ("hub", "spoke")}
+    present = {"hub": {"configmap/foreign", "configmap/coredns"}, "spoke": {"configmap/foreign"}}
     final, available = set(), set()
     for step in steps:
         cluster, kind, text = STACKS[step["stack"]], step["type"], json.dumps(step)
@@ -198,8 +230,8 @@ def _is_valid(steps):
             "files" in step and "kubeconfig" not in available
         ):
             return False
-        once = (kind, cluster) if kind == "helm" else kind
-        if kind in ("capture", "kubeconfig", "helm") and once in available:
+        once = _only_once(step, cluster)
+        if once in available or (kind == "core-dns-forward" and cluster != "hub"):
             return False
         if kind == "capture":
             final.add(step["resource"])
@@ -209,6 +241,19 @@ def _is_valid(steps):
         available.add(once)
         present[cluster] |= made_by(step)
     return True
+
+
+def _only_once(step, cluster):
+    """Return what no other step may have too. A script would add a list item twice, and Forge adds it once."""
+    kind = step["type"]
+    if kind == "patch" and isinstance(step["patch"], list) and isinstance(step["patch"][0]["value"], dict):
+        return cluster, step["resource"], json.dumps(step["patch"])
+    return {
+        "capture": kind,
+        "kubeconfig": kind,
+        "helm": (kind, cluster),
+        "core-dns-forward": step.get("zone"),
+    }.get(kind, step["id"])
 
 
 CHART = {
@@ -231,7 +276,14 @@ spec:
   template:
     metadata: {labels: {app: charted}}
     spec:
-      containers: [{name: app, image: "app:{{ .Values.level }}", args: [--a]}]
+      tolerations: [{key: gpu, operator: Exists}]
+      volumes: [{name: tmp, emptyDir: {}}]
+      containers:
+        - name: app
+          image: "app:{{ .Values.level }}"
+          args: [--a]
+          ports: [{containerPort: 80}]
+          envFrom: [{configMapRef: {name: charted}}, {configMapRef: {name: a, optional: true}}]
 """,
 }
 

@@ -263,9 +263,9 @@ def test_a_wait_ends_early_on_a_permanent_failure(
         ),
         pytest.param("{type: exec, command: [no-such-program]}", "FG0741", "not on PATH", id="no command"),
         pytest.param(
-            "{type: kubeconfig, serviceAccount: nobody, namespace: default, target: .forge/k}",
+            "{type: kubeconfig, serviceAccount: nobody, namespace: default, target: .forge/k, timeout: 200ms}",
             "FG0749",
-            "token",
+            "no ServiceAccount default/nobody",
             id="no account",
         ),
         pytest.param(
@@ -453,7 +453,10 @@ def test_core_dns_is_configured_only_once(lab: StepLab) -> None:
     kube.apply([corefile], owner=lab.site().owner, progress=lambda _: None, cancel=threading.Event())
     lab.run(step)
     first = get(lab, "ConfigMap", "coredns", "kube-system")
-    assert "lab.test:53 {\n    errors\n    cache 30\n    forward . 10.0.0.2\n}" in first["data"]["Corefile"]
+    assert (
+        "lab.test:53 { # praxis-forge\n    errors\n    cache 30\n    forward . 10.0.0.2\n}"
+        in first["data"]["Corefile"]
+    )
     lab.run(step)
     assert (
         get(lab, "ConfigMap", "coredns", "kube-system")["metadata"]["resourceVersion"]

@@ -1,0 +1,145 @@
+"""One `up` finishes a lab: each command sees current pods and copies, and `status` passes or `up` has warned."""
+
+import json
+
+import pytest
+
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.runtime_labs import write_lab
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("kubectl")]
+
+AVAILABLE = {"type": "wait", "resource": "deployment/app", "condition": "available"}
+
+
+def shell(script, **fields):
+    return {"type": "exec", "command": ["sh", "-c", script], **fields}
+
+
+def patch(mode):
+    return {"type": "patch", "resource": "configmap/conf", "patch": {"data": {"MODE": mode}}}
+
+
+@pytest.fixture(scope="module")
+def forge(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("one-up")
+    forge = ForkedForge(folder, {"FORGE_RUNTIME": "embedded", "XDG_STATE_HOME": str(folder / "xdg")}, 120)
+    container = {
+        "name": "app",
+        "image": "app",
+        "command": ["sh", "-c", f"echo $MODE >{folder}/mode; exec sleep 600"],
+        "envFrom": [{"configMapRef": {"name": "conf"}}],
+    }
+    pod = {"terminationGracePeriodSeconds": 1, "containers": [container]}
+    spec = {
+        "selector": {"matchLabels": {"app": "app"}},
+        "template": {"metadata": {"labels": {"app": "app"}}, "spec": pod},
+    }
+    objects = [
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "conf"}, "data": {"MODE": "plain"}},
+        {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "app"}, "spec": spec},
+    ]
+    (folder / "app.yaml").write_text("".join(f"---\n{json.dumps(one)}\n" for one in objects))
+    yield forge
+    forge("down")
+
+
+def write(forge, hub=(), spoke=()):
+    clusters = [{"name": name, "stacks": [name], "properties": {"items": [1]}} for name in ("hub", "spoke")]
+    stacks = {
+        "hub": {"steps": [{"type": "manifest", "path": "app.yaml"}, AVAILABLE, *hub]},
+        "spoke": {"steps": list(spoke)},
+    }
+    images = [{"name": "app", "process": []}]
+    write_lab(forge.folder, runtime={"clusterPrefix": ""}, images=images, clusters=clusters, stacks=stacks)
+
+
+def seen(forge):
+    """Return and forget the lines that the commands have written."""
+    log = forge.folder / "seen"
+    lines = log.read_text().split()
+    log.unlink()
+    return lines
+
+
+def test_a_command_sees_the_pod_with_the_present_value(forge):
+    look = shell("cat mode >>seen")
+    in_a_loop = {"type": "for-each", "property": "items", "steps": [patch("looped"), look]}
+    for steps, expected in (
+        ([patch("one"), look], ["one"]),
+        ([patch("two"), look], ["two"]),
+        ([look], ["plain"]),
+        ([in_a_loop], ["looped"]),
+    ):
+        write(forge, steps)
+        forge("up")
+        assert seen(forge) == expected
+    write(forge)
+    forge("up")
+    assert (forge.folder / "mode").read_text() == "plain\n"
+
+
+def test_a_command_sees_the_copy_of_an_edited_source_and_runs_once(forge):
+    copy = {"type": "configmap", "name": "join", "from": {"cluster": "hub"}, "timeout": "20s"}
+    look = shell("kubectl get configmap/join -ojsonpath='{.data.token} ' >>seen")
+    for token in ("one", "two"):
+        write(forge, [{"type": "configmap", "name": "join", "data": {"token": token}}], [copy, look])
+        forge("up")
+        assert seen(forge) == [token]
+
+    write(forge, [], [copy, look])
+    forge("up")
+    assert "its source ConfigMap join is missing in cluster hub" in forge("status").stdout
+
+
+def test_up_warns_of_each_step_that_does_not_stay_and_repairs_nothing(forge):
+    write(forge, [shell("echo ran >>seen", unless=["false"]), shell("echo ran >>seen")])
+    warnings = [
+        line for line in forge("up", unsettled=True).stderr.splitlines() if "`status` will fail" in line
+    ]
+    assert seen(forge) == ["ran", "ran"]
+    (warning,) = warnings
+    assert "step/hub/hub/03-exec" in warning
+    assert "`unless`" in warning
+    forge("status", check=6)
+
+
+def test_the_warning_about_an_object_names_the_field_that_excuses_it(forge):
+    # The command's cluster does not wait for the hub, so Forge takes its edit for a controller's.
+    edit = (
+        'until kubectl --context kind-hub patch configmap/tuned -p \'{"data":{"a":"2"}}\'; do sleep 0.1; done'
+    )
+    write(forge, [{"type": "configmap", "name": "tuned", "data": {"a": "1"}}], [shell(edit)])
+    assert "ignoreDifferences" in forge("up", unsettled=True).stderr
+
+
+def test_a_file_that_is_broken_during_up_does_not_fail_it(forge):
+    write(forge, [shell("echo '{' >forge.yaml")])
+    forge("up")
+
+
+def test_tests_and_steps_get_the_contexts_that_kind_would_give(forge):
+    contexts = "kubectl config get-contexts -oname >>seen"
+    write(forge, [shell(contexts)])
+    forge("test", "--keep", "--", "sh", "-c", contexts)
+    assert seen(forge) == ["kind-hub", "kind-spoke"] * 2
+
+
+def test_a_kubeconfig_waits_for_its_account(forge):
+    kubeconfig = {
+        "type": "kubeconfig",
+        "serviceAccount": "late",
+        "namespace": "default",
+        "target": ".forge/runtime/late",
+    }
+    write(
+        forge,
+        [shell("touch began"), kubeconfig],
+        [
+            shell(
+                "until [ -e began ]; do sleep 0.1; done; sleep 1; kubectl --context kind-hub create serviceaccount late"
+            )
+        ],
+    )
+    forge("up")
+    assert (forge.folder / ".forge/runtime/late").exists()
