@@ -261,7 +261,7 @@ def of_both_tries(first: Row, second: Row, head_start_s: float) -> Row:
 
 def _causes_of_both(first: Row, second: Row) -> str:
     tries = {"first try": first.errors, "second try": second.errors}
-    return "; ".join(f"{name}: {causes}" for name, causes in tries.items() if causes)
+    return "; ".join(f"{name}: {causes.removesuffix('.')}" for name, causes in tries.items() if causes)
 
 
 def _recovered(row: Row, span: FaultSpan, requests: Sequence[Request], hold_s: float) -> Row:

@@ -13,12 +13,15 @@ from functools import partial
 from forge.app.adapters import namespaces
 from forge.app.logs.pod_logs import stored_lines
 from forge.app.masker import Masker
+from forge.app.monitor.missing import MissingWorkloads
 from forge.app.monitor.operands import other_verdicts
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
-from forge.app.readiness.single_look import Look, faults_ended_at, last_restore_at
+from forge.app.readiness.single_look import Look, faults_ended_at, restores
 from forge.app.secrets import add_cluster_secrets, add_pod_values
 from forge.app.workloads import unless_refused
 from forge.frozen import Frozen
+from forge.plan.faults.reach import has_touched
+from forge.plan.faults.records import FaultTarget, TargetType
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -54,7 +57,7 @@ _PODS_WITH_EVENTS = 3
 _STARTING_S = 60.0
 """The seconds for which a workload that is not ready is shown as starting rather than failing.
 
-They count from the creation of its newest pod, or from the last restore of a fault.
+They count from the creation of its newest pod, or from the last restore of a fault that touched it.
 """
 _SECRETS_EVERY_S = 60.0
 _PREVIOUS = " (previous run)"
@@ -81,6 +84,7 @@ class ClusterReader:
         self._masker = masker
         self._secrets_read: tuple[object, float] = (None, 0.0)
         self._last_log: object = None
+        self._missing = MissingWorkloads(name, adapters)
 
     def workloads(self, state: State, desired: Mapping[Key, Desired]) -> tuple[Workload, ...]:
         look = Look(time.time(), faults_ended_at(state))
@@ -99,22 +103,29 @@ class ClusterReader:
             for one in _list(kube, resource, spaces)
             if kind not in _USUALLY_OWNED or not one["metadata"].get("ownerReferences")
         ]
-        pods = _by_owner(_list(kube, "pods", spaces))
+        all_pods = _list(kube, "pods", spaces)
+        pods = _by_owner(all_pods)
         with self._masker.learning() as known:
             for one in objects:
                 add_pod_values(known, one["spec"].get("template", one))
-        restored_at = last_restore_at(state)
+        restored = restores(state)
         others = other_verdicts(self._adapters, state, self._name, desired, look)
         found: tuple[Workload, ...] = ()
         for one in objects:
             ref = ObjectRef.of(one)
             its_pods = pods.get(ref.identity[1:], ())
             verdict = others.pop(ref, None) or look.judge(program_of(one, its_pods))
-            found += (_workload(one, its_pods, verdict, look.at, restored_at),)
-        for service in balanced_services(self._name, _list(kube, "services", spaces)):
-            if service.addresses:
-                ref = ObjectRef("v1", "Service", service.namespace, service.name)
-                found += (Workload(ref, ItemHealth.HEALTHY, ", ".join(service.endpoints)),)
+            targets = [workload_id(self._name, ObjectRef.of(part)) for part in (one, *its_pods)]
+            times = (at for name, at in restored.items() if has_touched(name, self._name, targets))
+            found += (_workload(one, its_pods, verdict, look.at, max(times, default=0.0)),)
+        listed = {one.ref.address for one in found}
+        absent = [ref for ref in recorded_workloads(state, self._name) if ref.address not in listed]
+        for ref, step in self._missing.among(absent, state, desired).items():
+            reason = f"it was deleted outside Forge, after {step} applied it"
+            found += (Workload(ref, ItemHealth.FAILING, "missing", reason),)
+            others.pop(ref, None)
+        for service in _list(kube, "services", spaces):
+            found += tuple(_load_balancer(self._name, service, all_pods))
         is_new = state.last_operation is not None and look.at - state.last_operation.at < _STARTING_S
         for ref, verdict in others.items():
             if verdict.reason:
@@ -260,6 +271,10 @@ class ClusterReader:
         return namespaces(self._adapters, state, self._name) or (self._adapters.kube(self._name).namespace,)
 
 
+def workload_id(cluster: str, ref: ObjectRef) -> str:
+    return str(FaultTarget(TargetType.WORKLOAD, ref.name, cluster, ref.kind, ref.namespace))
+
+
 def recorded_workloads(state: State, cluster: str) -> Iterator[ObjectRef]:
     """Yield the workloads, Jobs and pods that the lab's steps have applied to a cluster."""
     for key, record in state.resources.items():
@@ -304,6 +319,30 @@ def _workload(
     return Workload(ref, health, summary, reason)
 
 
+def _load_balancer(cluster: str, service: Object, pods: Iterable[Object]) -> Iterator[Workload]:
+    """Yield a Service if it is a load balancer with an address. It is healthy if a ready pod is behind it."""
+    for balanced in balanced_services(cluster, [service]):
+        if not balanced.addresses:
+            continue
+        ref, summary = ObjectRef.of(service), ", ".join(balanced.endpoints)
+        if any(_serves(pod, service) for pod in pods):
+            yield Workload(ref, ItemHealth.HEALTHY, summary)
+        else:
+            yield Workload(ref, ItemHealth.UNKNOWN, summary, "it selects no pod that is ready")
+
+
+def _serves(pod: Object, service: Object) -> bool:
+    selector = service["spec"].get("selector")
+    if not selector or pod["metadata"]["namespace"] != service["metadata"]["namespace"]:
+        return False
+    return selector.items() <= (pod["metadata"].get("labels") or {}).items() and _is_ready(pod)
+
+
+def _is_ready(pod_or_node: Object) -> bool:
+    conditions = (pod_or_node.get("status") or {}).get("conditions") or ()
+    return any((one["type"], one["status"]) == ("Ready", "True") for one in conditions)
+
+
 def _containers(pods: Iterable[Object]) -> Iterator[tuple[str, tuple[str, str]]]:
     """Yield a label for each container log that exists, with the names of its pod and container."""
     for pod in pods:
@@ -329,7 +368,7 @@ def _service_addresses(service: Object, *, inner: bool) -> Iterator[tuple[str, s
 
 def _node_state(node: Object) -> str:
     status = node.get("status") or {}
-    is_ready = any((c["type"], c["status"]) == ("Ready", "True") for c in status.get("conditions") or ())
+    is_ready = _is_ready(node)
     return (
         f"{'ready' if is_ready else 'not ready'}, {(status.get('nodeInfo') or {}).get('kubeletVersion', '')}"
     )

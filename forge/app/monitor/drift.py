@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from contextlib import closing
+from dataclasses import replace
 
 from forge.app.adapters import Adapters
 from forge.app.lab import LocatedLab
@@ -13,7 +14,7 @@ from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.reports.status import LabStatus
-from forge.plan.values import Desired, Key, Phase
+from forge.plan.values import Desired, Key, Phase, Recorded
 from forge.stack.objects.drift import observe_objects
 from forge.state.model import State
 
@@ -28,11 +29,21 @@ class Drift(Frozen):
         desired: The resources that forge.yaml describes.
         found: The drift messages of each resource that has any.
         edited: The workloads that were changed or deleted outside Forge.
+        records: The lab's records when this was read.
     """
 
     desired: Mapping[Key, Desired]
     found: Mapping[Key, tuple[str, ...]]
     edited: tuple[Edit, ...]
+    records: Mapping[Key, Recorded]
+
+    def still_true_of(self, state: State) -> Drift:
+        """Return the drift of the resources that no command has applied or removed since it was read."""
+        same = {
+            key for key in (*self.found, *self.records) if self.records.get(key) == state.resources.get(key)
+        }
+        found = {key: texts for key, texts in self.found.items() if key in same}
+        return replace(self, found=found, edited=tuple(edit for edit in self.edited if edit[2] in same))
 
 
 def read_drift(lab: LocatedLab, state: State) -> Drift:
@@ -41,7 +52,7 @@ def read_drift(lab: LocatedLab, state: State) -> Drift:
         edited = tuple(_edited(report, adapters))
     found = {row.key: row.drift for row in report.rows if row.drift}
     desired = {row.key: row.desired for row in report.rows if row.desired}
-    return Drift(desired, found, edited)
+    return Drift(desired, found, edited, state.resources)
 
 
 def _edited(report: LabStatus, adapters: LabAdapters) -> Iterator[Edit]:

@@ -6,7 +6,7 @@ This module does no I/O, and secrets in its texts are not masked yet.
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from forge.app.monitor.clusters import Workload, recorded_workloads
+from forge.app.monitor.clusters import Workload, recorded_workloads, workload_id
 from forge.app.monitor.drift import Drift, item_of
 from forge.app.monitor.forwards import LiveForward
 from forge.app.monitor.polled_value import Result
@@ -14,9 +14,8 @@ from forge.app.monitor.services import NOT_CHECKED, LiveService
 from forge.app.monitor.views import Item, ItemHealth, Run
 from forge.frozen import Frozen
 from forge.plan.details import Mark
-from forge.plan.faults.records import POD, FaultMode, FaultTarget, TargetType
+from forge.plan.faults.records import POD, FaultMode, TargetType
 from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
-from forge.plan.objects import ObjectRef
 from forge.plan.values import Key, Phase, Recorded, RecordPhase
 from forge.render import details
 from forge.spec.model import EnvironmentSpec
@@ -34,7 +33,7 @@ class LabObservations(Frozen):
     Attributes:
         spec: The contents of forge.yaml, or None if the file is invalid.
         state: The lab's recorded state, which is empty if the lab is down.
-        drift: How the lab differs from forge.yaml, or None if that has not been read since the last change.
+        drift: How the lab differs from forge.yaml, or None if that has not been read.
     """
 
     spec: EnvironmentSpec | None
@@ -108,10 +107,6 @@ def _unlisted_targets(found: LabObservations, listed: Collection[str]) -> Iterat
             )
 
 
-def workload_id(cluster: str, ref: ObjectRef) -> str:
-    return str(FaultTarget(TargetType.WORKLOAD, ref.name, cluster, ref.kind, ref.namespace))
-
-
 def host_addresses(spec: EnvironmentSpec | None, state: State, item: Item) -> Iterator[tuple[str, str]]:
     """Yield (label, address) pairs for a cluster or service: published ports, forwards and lab IP."""
     ports = state.allocation.ports
@@ -171,8 +166,9 @@ def _forward(found: LabObservations, key: Key, address: str, cluster: Item) -> I
     live = (found.forwards.value or {}).get(key, LiveForward(None))
     drift = found.drift.found.get(key, ()) if found.drift and key in found.state.resources else ()
     verdict = _recorded_verdict(found, key) or _forward_verdict(found, live, address)
+    is_old = live.is_old and key in found.state.resources
     return Item(
-        str(key), "forward", key.name, *verdict, drift, parent=cluster.id, caption=address, is_old=live.is_old
+        str(key), "forward", key.name, *verdict, drift, parent=cluster.id, caption=address, is_old=is_old
     )
 
 
@@ -266,8 +262,9 @@ def _services(found: LabObservations) -> Iterator[Item]:
         is_read = found.services.value is not None and key in found.state.resources
         has_ended = is_read and (live is None or live.live.phase not in (Phase.RUNNING, Phase.STARTING))
         if has_ended and item.health is ItemHealth.FAILING:
-            item = replace(item, reason=f"{item.reason}; `praxis-forge service start {name}` starts it")
-        is_old = live is not None and live.is_old and not found.is_changing(item.id)
+            advice = f"`praxis-forge service start {name}` starts it"
+            item = replace(item, reason="; ".join(filter(None, (item.reason, advice))))
+        is_old = is_read and live is not None and live.is_old and not found.is_changing(item.id)
         yield replace(item, caption=address, attached=on_lab_network, has_ended=has_ended, is_old=is_old)
 
 

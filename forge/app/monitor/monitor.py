@@ -20,11 +20,11 @@ from forge.app.adapters import Adapters
 from forge.app.lab import LocatedLab, open_host
 from forge.app.masker import Masker
 from forge.app.monitor import timeline
-from forge.app.monitor.clusters import LOG_LINES, ClusterReader, Workload
+from forge.app.monitor.clusters import LOG_LINES, ClusterReader, Workload, workload_id
 from forge.app.monitor.drift import Drift, dependencies, read_drift
 from forge.app.monitor.files import WatchedFiles
 from forge.app.monitor.forwards import LiveForward, read_forwards
-from forge.app.monitor.items import LabObservations, host_addresses, items, workload_id
+from forge.app.monitor.items import LabObservations, host_addresses, items
 from forge.app.monitor.link_items import link_items
 from forge.app.monitor.merged_log import merged_lines
 from forge.app.monitor.polled_value import PolledValue, Result, describe
@@ -256,7 +256,7 @@ class Monitor:
         state = files.state.with_frozen_as_stopped()
         stamp = _BUSY if holder else files.stamp
         session = self._refresh(state, stamp, wait_s)
-        drift = session.drift.result if session and session.drift.result.stamp == stamp else Result()
+        drift = _latest_drift(session, state, stamp)
         findings = LabObservations(
             files.spec,
             state,
@@ -377,6 +377,17 @@ class Monitor:
 def _read_forwards(session: _Session, state: State, *, runs_checks: bool) -> dict[Key, LiveForward]:
     checked = session.known_desired() if runs_checks else {}
     return read_forwards(session.adapters, state, checked, session.forwards.result.value or {})
+
+
+def _latest_drift(session: _Session | None, state: State, stamp: object) -> Result[Drift]:
+    """Return the drift as it was last read, without the resources that a command has changed since."""
+    if session is None:
+        return Result()
+    result = session.drift.result
+    if result.stamp == stamp:
+        return result
+    is_running = _phase(state) == "up"
+    return Result(result.value.still_true_of(state)) if result.value and is_running else Result()
 
 
 def _result[T](reading: PolledValue[T]) -> Result[T]:

@@ -38,10 +38,10 @@ def faults_ended_at(state: State) -> float:
 
     The result is infinity while a fault is active, and 0 if there has been none.
     """
-    return math.inf if state.faults else last_restore_at(state)
+    return math.inf if state.faults else max(restores(state).values(), default=0.0)
 
 
-def last_restore_at(state: State) -> float:
-    """Return the Unix time at which a fault of the lab was last restored, or 0."""
+def restores(state: State) -> dict[str, float]:
+    """Return the Unix time at which each of the lab's faults was last restored, by its name."""
     entries = ActivityLog(Path(state.home)).read() if state.home else ()
-    return max((entry.at for entry in entries if entry.type == "restore"), default=0.0)
+    return {entry.subject: entry.at for entry in entries if entry.type == "restore"}

@@ -11,6 +11,8 @@ export const svg = (tag, attributes, ...children) =>
 export const icon = (name) =>
   svg("svg", { class: `icon ${name}`, "aria-hidden": "true" }, svg("use", { href: `#icon-${name}` }));
 
+export const withCode = (words) => words.split("`").map((part, index) => (index % 2 ? html("code", {}, part) : part));
+
 // An attribute that is false or missing is left out. `style` is an object, because the policy forbids the attribute.
 function fill(element, { style, ...attributes }, children) {
   for (const [name, value] of Object.entries(attributes)) {

@@ -1,6 +1,6 @@
 // The side panel: the selected item, or the whole lab.
 
-import { byId, html, icon, render } from "./dom.js";
+import { byId, html, icon, render, withCode } from "./dom.js";
 import { clock, nameWithKind, summary } from "./text.js";
 
 const LISTED = 30;
@@ -37,6 +37,8 @@ function labPanel(view, heldLog) {
   ];
 }
 
+const kindOf = (item) => ({ workload: item.caption, loadBalancer: "load balancer" })[item.kind] ?? item.kind;
+
 function itemPanel(view, item, heldLog) {
   const { details } = view;
   const links = view.lab.items.filter((one) => one.ends.includes(item.id));
@@ -44,11 +46,11 @@ function itemPanel(view, item, heldLog) {
     html(
       "div",
       { class: "heading", "data-key": item.id },
-      html("small", {}, [item.kind === "workload" ? item.caption : item.kind, item.parent].filter(Boolean).join(" in ")),
+      html("small", {}, [kindOf(item), item.parent].filter(Boolean).join(" in ")),
       html("h2", {}, item.name),
       html("button", { class: "quiet", "data-select": "", "aria-label": "Close the details" }, icon("close")),
       html("span", { class: `pill is-${item.health}` }, icon(item.health), [...new Set([item.health, item.summary])].join(" · ")),
-      item.reason && html("p", {}, item.reason),
+      item.reason && html("p", {}, withCode(item.reason)),
       item.is_old && html("p", { class: "note" }, "This is from an earlier check. None can run now, as during a command."),
     ),
     section("Drift", lines(item.drift)),

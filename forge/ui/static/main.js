@@ -1,7 +1,7 @@
 // The page's state, its requests and its input. Everything on the page is drawn from `view`.
 
 import { Poller, request, takeToken } from "./client.js";
-import { byId, html, icon, keepingFocus, moveFocus, render } from "./dom.js";
+import { byId, html, icon, keepingFocus, moveFocus, render, withCode } from "./dom.js";
 import { drawInspector } from "./inspector.js";
 import { drawMap } from "./map.js";
 import { count } from "./text.js";
@@ -74,7 +74,6 @@ function show(change) {
 }
 
 function notice({ health = "failing", title, text, excerpt }) {
-  const withCode = (words) => words.split("`").map((part, index) => (index % 2 ? html("code", {}, part) : part));
   return html(
     "div",
     { class: `notice is-${health}` },

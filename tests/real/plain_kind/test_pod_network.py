@@ -15,6 +15,8 @@ from forge.api import open_lab
 from forge.api.call_watch import watch_calls
 from forge.api.faults import NothingDropped
 from forge.plan.faults.calls import HOST, Call
+from tests.forge.ui.browser import chromium
+from tests.forge.ui.test_page import button, item
 from tests.kind.image import TOOLBOX
 from tests.kit.eventually import eventually
 from tests.kit.guides import blocks
@@ -173,6 +175,27 @@ def test_a_one_way_cut_lets_datagrams_through_the_other_way(pods, forge, directi
         assert pods.order(source, ("datagrams", pods.service_addresses[sink], 5, direction)) == [0]
     eventually(lambda: pods.order(receiver, ("has_heard", direction)) == [True])
     assert pods.order(sender, ("has_heard", direction)) == [False]
+
+
+@pytest.mark.needs("chromium")
+def test_the_page_cuts_a_workload_off_and_restores_it(pods, forge, cluster, tmp_path):
+    target = item(f"{cluster.name}/net/deployment/target")
+    with chromium(tmp_path / "profile") as tab, forge.attached.running("ui") as server:
+        tab.open(server.stdout.readline().strip())
+        tab.sees(target, "healthy")
+        tab.click(target)
+        tab.choose('[data-choice="peer"]', f"{cluster.name}/net/deployment/near")
+        tab.sees("#inspector", f"--peer {cluster.name}/net/deployment/near")
+        tab.click(button("partition"))
+        tab.sees(target, "faulted, partitioned")
+        tab.misses("[aria-disabled]")
+        pods.assert_only_cut("near")
+        tab.click(button("restore"))
+        tab.sees(target, "healthy")
+        tab.misses("[aria-disabled]")
+        pods.assert_only_cut()
+        server.terminate()
+    assert tab.errors == []
 
 
 def test_loss_drops_its_share(pods, forge):

@@ -6,9 +6,11 @@ import signal
 from contextlib import closing
 
 import pytest
+from kubernetes.client import AppsV1Api
 
 from forge.api import open_lab
 from forge.app.lab import LabOptions, find
+from forge.plan.faults.reach import has_touched
 from tests.forge.kit.sweeps import embedded_lab
 from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
@@ -28,6 +30,8 @@ def scene(tmp_path_factory):
         {"type": "deployment", "name": "web", "image": "py:1", "args": SERVE},
         {"type": "service", "name": "web", "port": 8000},
         {"type": "manifest", "path": "balancer.yaml"},
+        {"type": "deployment", "name": "scaffold", "image": "py:1", "args": ["sleep", "600"]},
+        {"type": "delete", "resource": "deployment/scaffold"},
     ]
     server = {"image": "py:1", "args": SERVE, "network": "environment", "ports": ["127.0.0.1::8000"]}
     spec = {
@@ -130,6 +134,47 @@ def test_both_show_a_forward_that_has_left_the_file(scene):
     finally:
         file.write_text(text)
     eventually(monitor.snapshot, lambda one: is_all_well(one) and not one.drift, 60)
+
+
+def test_a_deleted_workload_is_red_at_once_and_while_a_command_runs(scene):
+    forge, lab, monitor = scene
+    eventually(monitor.snapshot, is_all_well, 60)
+    # With the lock held, the monitor cannot read the drift, and has only its health checks.
+    with find(LabOptions(forge.folder)).locked("lab", "praxis-forge fault", print, lambda: False):
+        AppsV1Api(lab.kube("east")).delete_namespaced_deployment("web", "default")
+        missing = eventually(monitor.snapshot, lambda one: WEB in with_health(one, "failing"), 60)
+        assert missing.item(WEB).summary == "missing"
+        eventually(
+            monitor.snapshot, lambda one: one.item("east/default/service/public").health == "unknown", 60
+        )
+    eventually(monitor.snapshot, lambda one: one.item(WEB).drift, 60)
+    with find(LabOptions(forge.folder)).locked("lab", "praxis-forge fault", print, lambda: False):
+        busy = monitor.snapshot()
+        assert (busy.item(WEB).health, bool(busy.item(WEB).drift), bool(busy.drift)) == (
+            "failing",
+            True,
+            True,
+        )
+    forge("up")
+    eventually(monitor.snapshot, lambda one: is_all_well(one) and not one.drift, 60)
+
+
+@pytest.mark.parametrize(
+    ("fault", "is_touched"),
+    [
+        ("service/db", False),
+        ("partition:db:app", False),
+        ("east/default/deployment/other", False),
+        ("cluster/west", False),
+        (WEB, True),
+        ("cluster/east", True),
+        ("delay:db:app,east", True),
+        ("east/node/east-worker", True),
+        (f"partition:east/default/deployment/other:{WEB}", True),
+    ],
+)
+def test_a_restore_gives_its_grace_only_to_what_the_fault_touched(fault, is_touched):
+    assert has_touched(fault, "east", [WEB]) is is_touched
 
 
 def test_both_show_a_dead_forward(scene):

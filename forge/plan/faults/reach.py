@@ -1,0 +1,17 @@
+"""Decide from a fault's name which workloads it has touched. No I/O."""
+
+from collections.abc import Collection
+
+
+def has_touched(fault_name: str, cluster: str, targets: Collection[str]) -> bool:
+    """Whether a fault was aimed at a workload, its cluster or one of that cluster's nodes.
+
+    Args:
+        fault_name: A target, or MODE:TARGET[:PEERS] for a network fault, which touches its peers too.
+        targets: The workload and its pods, as a fault names them.
+    """
+    _, *ends = fault_name.split(":")
+    for name in ",".join(ends or [fault_name]).split(","):
+        if name in (cluster, f"cluster/{cluster}", *targets) or name.startswith(f"{cluster}/node/"):
+            return True
+    return False
