@@ -93,6 +93,21 @@ def value(node: yaml.Node, max_depth: int = MAX_DEPTH) -> Any:
     return to_json(Loader("").construct_document(node), max_depth)
 
 
+def untagged_value(node: yaml.Node) -> Any:
+    """Like `value`, but ignore tags such as `!unsafe`, as helm does in a values file."""
+    return to_json(_UntaggedLoader("").construct_document(node))
+
+
+class _UntaggedLoader(Loader):
+    def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
+        if isinstance(node, yaml.ScalarNode) and node.tag == "tag:yaml.org,2002:binary":
+            return self.construct_yaml_binary(node).decode("utf-8", "replace")
+        if node.tag != _PLAIN:
+            kind = {"MappingNode": "map", "SequenceNode": "seq"}.get(type(node).__name__, "str")
+            node.tag = f"tag:yaml.org,2002:{kind}"
+        return super().construct_object(node, deep)
+
+
 def to_json(parsed: object, max_depth: int = MAX_DEPTH) -> object:
     """Copy a parsed YAML document into JSON types, with string keys.
 

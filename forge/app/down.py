@@ -43,7 +43,7 @@ from forge.app.retention import (
     with_earlier_data,
 )
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
-from forge.app.secrets import captured_secrets
+from forge.app.secrets import all_secrets
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError, UsageError
 from forge.frozen import Frozen
@@ -473,7 +473,7 @@ def _remove(
         host,
         adapters,
         deletions.admit(plan),
-        secrets=partial(captured_secrets, journal.state),
+        secrets=partial(_secrets_for_undo, lab, journal),
         note=listener.note,
         grace_s=how.grace_s,
     )
@@ -499,3 +499,11 @@ def remove_empty_state_dir(lab: LocatedLab) -> None:
     with suppress(OSError):
         (lab.root / DIRECTORY / NAMED_LABS).rmdir()
         (lab.root / DIRECTORY).rmdir()
+
+
+def _secrets_for_undo(lab: LocatedLab, journal: Journal) -> frozenset[str]:
+    """Return the values to mask in an undo command's output. `down` must work without a valid forge.yaml."""
+    try:
+        return all_secrets(lab, skip_unreachable=True).texts()
+    except ForgeError:
+        return frozenset(journal.state.secret_captures)

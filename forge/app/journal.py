@@ -50,6 +50,10 @@ class Journal:
 
         self._write(close)
 
+    def record_secret_inputs(self, hashes: Mapping[str, str]) -> None:
+        if hashes != self.state.secret_inputs:
+            self._write(lambda state: replace(state, secret_inputs=hashes))
+
     def mark_creating(self, desired: Desired) -> None:
         """Record that a resource is about to be created or applied again.
 

@@ -2,10 +2,12 @@
 
 import re
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache
 
+from forge.errors import ForgeError
+from forge.spec.redaction.logs import LogRedactor
 from forge.spec.redaction.origins import KnownValues
 
 _MAX_LINE = 2000
@@ -19,12 +21,18 @@ It also matches lone surrogates, and the Unicode controls that reverse the direc
 
 
 class Masker:
-    """Replaces known secret values in text with a mask. Callers add the values with `learn`. Thread-safe."""
+    """A growing set of secrets that several threads share. Callers add the values with `learn`.
+
+    Attributes:
+        missing_inputs: Set if the clusters' text must be withheld, because it may hold an unknown input.
+    """
 
     def __init__(self) -> None:
         self._known = KnownValues()
         self._lock = threading.Lock()
-        self._mask: Callable[[str, bool], str] | None = None
+        self._redactors: dict[bool, LogRedactor] = {}
+        self._short, self._long = lru_cache(2048)(_printable), lru_cache(4)(_printable)
+        self.missing_inputs: ForgeError | None = None
 
     @contextmanager
     def learning(self) -> Iterator[KnownValues]:
@@ -35,21 +43,29 @@ class Masker:
                 yield self._known
             finally:
                 if self._size() != before:
-                    self._mask = None
+                    self._redactors.clear()
+                    self._short.cache_clear()
+
+    def blank(self) -> KnownValues:
+        """Return a set to fill for `learn` outside the lock, so that a slow cluster blocks no masking."""
+        return KnownValues(public=self._known.public)
 
     def learn(self, values: KnownValues) -> None:
         with self.learning() as known:
             known.secret |= values.secret
-            known.unclassified |= values.unclassified
+            known.inputs |= values.inputs
             known.names |= values.names
             known.public = values.public
 
-    def text(self, text: str, *, keys: bool = True) -> str:
-        if not text:
-            return ""
+    def redactor(self, *, only_secret: bool = False) -> LogRedactor:
         with self._lock:
-            mask = self._mask = self._mask or self._masking()
-        return mask(text, keys)
+            if only_secret not in self._redactors:
+                self._redactors[only_secret] = self._known.redactor(only_secret=only_secret)
+            return self._redactors[only_secret]
+
+    def text(self, text: str, *, keys: bool = True) -> str:
+        mask = self._short if len(text) <= _MAX_LINE else self._long
+        return text and mask(self.redactor(), text, keys)
 
     def log(self, lines: Iterable[str], *, keys: bool = True) -> str:
         """Join log lines into one text, with secrets masked and overlong lines cut.
@@ -62,13 +78,8 @@ class Masker:
 
     def _size(self) -> tuple[object, ...]:
         known = self._known
-        return len(known.secret), len(known.unclassified), len(known.names), frozenset(known.public)
+        return len(known.secret), len(known.inputs), len(known.names), frozenset(known.public)
 
-    def _masking(self) -> Callable[[str, bool], str]:
-        redactor = self._known.redactor()
 
-        def mask(text: str, keys: bool) -> str:
-            return _INVISIBLE.sub("\ufffd", redactor.text(_COLOURS.sub("", text), keys=keys))
-
-        short, long = lru_cache(2048)(mask), lru_cache(4)(mask)
-        return lambda text, keys: short(text, keys) if len(text) <= _MAX_LINE else long(text, keys)
+def _printable(redactor: LogRedactor, text: str, keys: bool) -> str:
+    return _INVISIBLE.sub("\ufffd", redactor.text(_COLOURS.sub("", text), keys=keys))

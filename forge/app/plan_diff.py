@@ -6,15 +6,17 @@ from contextlib import ExitStack, suppress
 from threading import Event
 
 from forge.app.reconcile.prepare import PreparedPlan
-from forge.app.secrets import local_secrets
+from forge.app.secrets import add_local_secrets, add_running_clusters, add_secret
 from forge.errors import OperationFailed
 from forge.frozen import Frozen
 from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object, ObjectRef
-from forge.plan.reports.object_diff import FieldChange, ObjectDiff, field_changes, secret_values
+from forge.plan.reports.object_diff import FieldChange, ObjectDiff, field_changes, without_old_values
 from forge.plan.resources import Driver, StepResource
+from forge.plan.secret_inputs import missing_inputs
 from forge.plan.values import Desired, Key, Owner, Phase, Verb
+from forge.spec.redaction.origins import KnownValues
 from forge.spec.redaction.values import MASK
 from forge.spec.stacks import ForEachStep
 from forge.stack.changes.step_drift import steps_of
@@ -39,7 +41,12 @@ def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
     """
     lab = prepared.factories.adapters(prepared.plan.runtime)
     verbs = {action.change.key: action.change.verb for action in prepared.plan.actions}
-    secrets = local_secrets(prepared.desired_state.loaded, prepared.state, lab).with_possible().texts()
+    loaded, state, known = prepared.desired_state.loaded, prepared.state, KnownValues()
+    if errors := add_local_secrets(known, loaded, state, lab):
+        raise errors[0]
+    missing = state and missing_inputs(loaded, state.secret_inputs, state.key)
+    if state and any(key.kind == "step" for key in verbs):
+        add_running_clusters(known, state, lab)
     found: list[ObjectDiff] = []
     for name in dict.fromkeys(str(key.cluster) for key in verbs if key.kind == "step"):
         key = Key("cluster", name)
@@ -52,7 +59,11 @@ def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
             else:
                 found.append(ObjectDiff(key, Verb.UPDATE, None, note="no preview until the cluster runs"))
                 continue
-            found += _ClusterPreview(prepared, name, kube, verbs).diffs(set(secrets))
+            diffs = list(_ClusterPreview(prepared, name, kube, verbs).diffs(known))
+        if missing and any(field.before is not None for diff in diffs for field in diff.fields):
+            note = f"the old values are withheld: {missing.what}: {missing.why}"
+            diffs = [*map(without_old_values, diffs), ObjectDiff(key, Verb.UPDATE, None, note=note)]
+        found += diffs
     return found
 
 
@@ -93,7 +104,7 @@ class _ClusterPreview:
         self._copies: set[Key] = set()
         self._patching: dict[Key, StepResource] = {}
 
-    def diffs(self, secrets: set[str]) -> Iterator[ObjectDiff]:
+    def diffs(self, known: KnownValues) -> Iterator[ObjectDiff]:
         kept: set[Identity] = set()
         if view := self._view:
             for key, step in self._steps.items():
@@ -101,18 +112,15 @@ class _ClusterPreview:
                     yield from self._collect(key, step, view)
                 else:
                     kept |= {ref.identity for ref in self._records[key].objects}
-            secrets |= set(secret_values(self._secret_objects()))
+            for write in self._writes.values():
+                if write.manifest["kind"] == "Secret":
+                    add_secret(known, write.manifest)
+                    add_secret(known, write.live)
+            secrets = known.texts()
             yield from filter(None, (self._preview(write, view, secrets) for write in self._writes.values()))
             for key, step in self._patching.items():
                 yield from _patch_diffs(key, step, view, secrets)
         yield from self._removals(kept | identities(ObjectRef.of(w.manifest) for w in self._writes.values()))
-
-    def _secret_objects(self) -> Iterator[Object]:
-        yield from (side for write in self._writes.values() for side in (write.manifest, write.live))
-        refs = {
-            ref.address for record in self._records.values() for ref in record.objects if ref.kind == "Secret"
-        }
-        yield from filter(None, (self._kube.get(*address) for address in refs))
 
     def _collect(self, key: Key, step: StepResource, view: ClusterView) -> Iterator[ObjectDiff]:
         """Note the Kubernetes objects that a step would write, for a later dry run.

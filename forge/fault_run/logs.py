@@ -15,6 +15,7 @@ from forge.app.secrets import all_secrets
 from forge.errors import ForgeError
 from forge.fault_run.error_lines import ServiceLog
 from forge.plan.interfaces.host import LogLine
+from forge.plan.secret_inputs import missing_inputs
 
 _LOG_TAIL = 1000
 _SEARCHED_LINES = 20_000
@@ -26,13 +27,17 @@ def since_fault(
 ) -> dict[str, ServiceLog]:
     """Return what all services, and the workloads among *names*, have logged since a Unix time.
 
-    Secrets are masked. The result is empty if the logs cannot be read.
+    Secrets are masked, and pods are left out if theirs cannot be. The result is empty if the logs cannot be
+    read.
     """
     lines: dict[str, list[LogLine]] = {}
     try:
         request = LogRequest(tail=_SEARCHED_LINES, since=since, only_services=True)
         for line in LabLogs(lab, request).stored():
             lines.setdefault(line.service, []).append(line)
+        state = lab.state()
+        if missing_inputs(lab.load(), state.secret_inputs, state.key):
+            names = ()
         for name in filter(lambda name: "/" in name, names):
             pods = replace(request, names=(name,), only_services=False)
             # The sort keeps the lines of each pod's stack traces together.

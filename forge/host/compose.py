@@ -241,7 +241,7 @@ def _reason(log: str, inputs: _Inputs, environ: Mapping[str, str]) -> str:
     known = KnownValues()
     for name, value in (*environ.items(), *inputs.assignments):
         if value and name in inputs.variables and name not in ("PWD", "HOME"):
-            known.add(name, value)
+            known.add_input(name, value)
     lines = known.redactor().text(log, patterns=False).splitlines()
     reason = " ".join(line.strip() for line in lines if line.strip() and not _LOG_LINE.match(line))
     reason = _QUOTED_LINE.sub(r"\1 ***", reason)

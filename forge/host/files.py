@@ -229,3 +229,17 @@ def _is_executable(entry: os.DirEntry[str]) -> bool:
         return bool(entry.stat().st_mode & stat.S_IXUSR)
     except OSError:  # deleted since it was read, which the next run sees
         return False
+
+
+def read_secret_file(path: str) -> bytes:
+    """Return the content of a Compose secret, which may lie anywhere, or nothing if it is no file.
+
+    Raises OperationFailed FG0732 if it cannot be read.
+    """
+    try:
+        return Path(path).read_bytes() if Path(path).is_file() else b""
+    except OSError as error:
+        hint = "make it readable, so that Forge can mask it"
+        raise OperationFailed(
+            "FG0732", f"cannot read {path!r}", why=error.strerror or "", hint=hint
+        ) from None

@@ -12,38 +12,46 @@ from forge.spec.load import Loaded
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path, plain
 from forge.spec.parser.scalars import resolve
-from forge.spec.redaction.free_text import is_embedded_file, is_free_text, without_random_words, without_words
+from forge.spec.redaction.logs import LogRedactor
 from forge.spec.redaction.names import may_name_secret
 from forge.spec.redaction.origins import KnownValues, known_values
-from forge.spec.redaction.values import MASK, without_secrets
+from forge.spec.redaction.values import MASK, fields_of, without_secrets
 from forge.spec.rules.mounts import CERTIFICATE_FOLDER
 
-_SHORTEST_SECRET = 4
-"""A shorter secret would also match unrelated arguments."""
+_WITH_FILES = frozenset({"values", "data", "patch"})
+"""The fields of forge.yaml in which a text of several lines is usually a program's configuration file."""
 
 
-def show(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> str:
+def show(
+    loaded: Loaded, *, resolved: bool = False, reveal: bool = False, known: KnownValues | None = None
+) -> str:
     """Return the configuration as `config show` prints it: as YAML, with possible secrets masked.
 
     *resolved* adds the defaults and the derived names, and *reveal* turns the masking off.
     """
-    text = yaml_text(config(loaded, resolved=resolved, reveal=reveal))
+    text = yaml_text(config(loaded, resolved=resolved, reveal=reveal, known=known))
     if resolved:
         names = yaml_text(derived_names(loaded.environment)).splitlines()
         text += "\n# Names Forge derives:\n" + "".join(f"#   {line}\n" for line in names)
     return text
 
 
-def config(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> dict[str, Any]:
+def config(
+    loaded: Loaded, *, resolved: bool = False, reveal: bool = False, known: KnownValues | None = None
+) -> dict[str, Any]:
     """Return the configuration that `config show` prints, as a dict.
 
-    *resolved* adds the defaults. Possible secrets are masked unless *reveal* is true.
+    *resolved* adds the defaults. Possible secrets are masked unless *reveal* is true. *known* is the lab's
+    set of secrets, if more than forge.yaml has been read.
     """
     if resolved:
         whole = _with_inputs(_with_defaults(loaded.environment), {} if reveal else _hidden_inputs(loaded))
     else:
         whole = plain(loaded.source.root, written=True)
-    shown = whole if reveal else _masked(whole, known_values(loaded))
+    shown = whole
+    if not reveal:
+        redactor = (known or known_values(loaded)).redactor(only_secret=True)
+        shown = _masked(without_secrets(whole), (), redactor)
     return dict(shown) if isinstance(shown, Mapping) else {}
 
 
@@ -68,22 +76,16 @@ def yaml_text(data: object) -> str:
     return yaml.dump(data, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100)
 
 
-def _masked(config: object, known: KnownValues) -> object:
-    secrets = {one for one in known.texts(only_secret=True) - known.names if len(one) >= _SHORTEST_SECRET}
-    return _mask_free_text(without_secrets(config), (), secrets, known.public)
-
-
-def _mask_free_text(value: object, path: Path, secrets: set[str], public: set[str]) -> object:
-    """Mask the secrets that no key announces: embedded files, random words, and copies of known secrets."""
+def _masked(value: object, path: Path, redactor: LogRedactor) -> object:
+    """Mask the secrets that no key announces: embedded files, and the values of the lab's set."""
     if isinstance(value, Mapping):
-        return {key: _mask_free_text(inner, (*path, key), secrets, public) for key, inner in value.items()}
+        return {key: _masked(inner, (*path, key), redactor) for key, inner in value.items()}
     if isinstance(value, list):
-        return [_mask_free_text(inner, (*path, index), secrets, public) for index, inner in enumerate(value)]
-    if not isinstance(value, str) or not is_free_text(path):
+        return [_masked(inner, (*path, index), redactor) for index, inner in enumerate(value)]
+    if not isinstance(value, str):
         return value
-    if is_embedded_file(path, value):
-        return MASK
-    return without_random_words(without_words(value, secrets), public)
+    is_file = "\n" in value.strip() and not _WITH_FILES.isdisjoint(fields_of(path))
+    return MASK if is_file else redactor.text(value, patterns=False)
 
 
 def _with_defaults(environment: Environment) -> dict[str, Any]:

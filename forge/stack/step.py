@@ -271,6 +271,10 @@ class StepType(BaseStep):
         """Return (key, path) for each `setFile` entry, and ("", path) for each of the `valuesFiles`."""
         return ()
 
+    def files_of_secrets(self) -> Iterable[tuple[str, str]]:
+        """Return (key, path) for each file that becomes an entry of a Secret."""
+        return ()
+
     def render_chart(self, release: HelmRelease, sources: StepSources) -> Chart:
         """Return the objects and CRDs of the step's chart. Raises ForgeError if they are not known yet."""
         return Chart([], [])

@@ -59,6 +59,7 @@ class State(Frozen):
         test_suffix: None unless tests started the lab. If kept data has its volumes' names, they get this
             suffix, and any `down` deletes them. Otherwise it is empty, and the lab is an ordinary one.
         older_than_tests: In a lab that tests started, the volumes, secrets and CAs that existed before.
+        secret_inputs: The names of the secret inputs that the clusters may hold, by keyed hash.
     """
 
     owner: Owner
@@ -76,6 +77,7 @@ class State(Frozen):
     file: str = ""
     test_suffix: str | None = None
     older_than_tests: tuple[Key, ...] = ()
+    secret_inputs: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def is_stopped(self) -> bool:
@@ -159,6 +161,7 @@ def to_json(state: State) -> dict[str, Any]:
         **({"file": state.file} if state.file else {}),
         **({} if state.test_suffix is None else {"testSuffix": state.test_suffix}),
         **({"olderThanTests": list(map(str, state.older_than_tests))} if state.older_than_tests else {}),
+        **({"secretInputs": dict(state.secret_inputs)} if state.secret_inputs else {}),
         **({"faults": [fault_json(fault) for fault in state.faults]} if state.faults else {}),
         **({"suspension": _suspension_json(state.suspension)} if state.suspension else {}),
         "network": {
@@ -198,6 +201,7 @@ def from_json(
         file=str(document.get("file", "")),
         test_suffix=str(document["testSuffix"]) if "testSuffix" in document else None,
         older_than_tests=_keys(document.get("olderThanTests", [])),
+        secret_inputs=_texts(document.get("secretInputs", {})),
         faults=tuple(map(parse_fault, document.get("faults", ()))),
         suspension=_suspension(document["suspension"]) if "suspension" in document else None,
         allocation=_allocation(network),

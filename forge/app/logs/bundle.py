@@ -7,7 +7,7 @@ that they may contain cannot be read.
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
@@ -15,7 +15,7 @@ from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import LocatedLab, require_running
 from forge.app.live_services import observe_services
 from forge.app.logs.custom_resources import custom_kinds, custom_resources
-from forge.app.secrets import add_cluster_secrets, add_service_values, lab_secrets, local_secrets
+from forge.app.secrets import add_cluster_secrets, add_service_values, lab_secrets
 from forge.app.status import status
 from forge.app.systems import system_of
 from forge.errors import ForgeError, OperationFailed, UsageError
@@ -25,6 +25,7 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.reports.status import ResourceStatus
 from forge.plan.resources import Driver
+from forge.plan.secret_inputs import missing_inputs
 from forge.plan.values import Key, RecordPhase
 from forge.render.logs import LogStyle, log_line
 from forge.render.status import status_json
@@ -108,9 +109,12 @@ def workload_logs(lab: LocatedLab, name: str) -> dict[str, object]:
         target, state = parse(name), lab.state()
         if Key("cluster", target.cluster) not in state.resources:
             return {}
+        loaded = lab.load()
+        if error := missing_inputs(loaded, state.secret_inputs, state.key):
+            return {f"removed/{target.cluster}/withheld.txt": f"{error.what}: {error.why}"}
         with closing(Adapters(lab, state.runtime, state.owner)) as adapters:
             kube = adapters.kube(target.cluster)
-            bundle = LogBundle(known=local_secrets(lab.load(), state, adapters))
+            bundle = LogBundle(known=lab_secrets(lab, loaded, state, adapters))
             spaces = [target.namespace] if target.namespace else state.used_namespaces(target.cluster)
             add_cluster_secrets(bundle.known, kube, spaces)
             for namespace in spaces:
@@ -147,10 +151,10 @@ def _collect(lab: LocatedLab, tail: int) -> LogBundle:
     state = lab.state()
     adapters = Adapters(lab, state.runtime, state.owner)
     bundle = LogBundle()
-    rows = None
+    found = None
+    unread = {key.name for key in state.resources if key.kind == "cluster"}
     with bundle.part("status and service logs"):
         found = status(lab, lambda _: None)
-        bundle.files["status.json"], rows = status_json(found), found.rows
     recorded = bundle.files["state.json"] = to_json(state)
     # Any value that a step has captured may be confidential, so none is exported.
     for record in recorded["resources"].values():
@@ -162,11 +166,15 @@ def _collect(lab: LocatedLab, tail: int) -> LogBundle:
         loaded = lab.load()
         bundle.known = lab_secrets(lab, loaded, state, adapters)
         if system_of(lab).traits.is_declared:
-            bundle.files["config.json"] = config(loaded)
+            bundle.files["config.json"] = config(loaded, known=bundle.known)
         with bundle.part("services"):
-            if rows is not None:
-                _collect_services(bundle, lab, rows, tail)
-        for cluster in (key.name for key in state.resources if key.kind == "cluster"):
+            if found is not None:
+                _collect_services(bundle, lab, found.rows, tail)
+        missing = missing_inputs(loaded, state.secret_inputs, state.key)
+        for cluster in sorted(unread):
+            if missing:
+                bundle.problems.append(f"skipped cluster {cluster}: {missing.what}: {missing.why}")
+                continue
             with bundle.part(f"cluster {cluster}"):
                 require_running(state, cluster)
                 for namespace in _namespaces(adapters, state, cluster):
@@ -174,10 +182,19 @@ def _collect(lab: LocatedLab, tail: int) -> LogBundle:
                         _collect_namespace(bundle, adapters.kube(cluster), namespace, folder, tail)
             with bundle.part(f"the nodes and applied objects of cluster {cluster}"):
                 _collect_cluster(bundle, adapters, state, cluster, tail)
+                unread.remove(cluster)
             if any(key.kind == "step" and key.cluster == cluster for key in state.resources):
                 with bundle.part(f"the custom resources of cluster {cluster}"):
                     _collect_custom_resources(bundle, adapters, state, cluster)
+    if found is not None:
+        rows = tuple(_without_reasons(row) if row.key.cluster in unread else row for row in found.rows)
+        bundle.files["status.json"] = status_json(replace(found, rows=rows))
     return bundle
+
+
+def _without_reasons(row: ResourceStatus) -> ResourceStatus:
+    """Return a step's status without the messages of its objects, which may quote an unknown secret."""
+    return replace(row, health_detail="", remarks=())
 
 
 def _collect_cluster(bundle: LogBundle, adapters: Adapters, state: State, cluster: str, tail: int) -> None:

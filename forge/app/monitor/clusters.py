@@ -30,7 +30,6 @@ from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness.states import Verdict
 from forge.plan.resources import Driver, ForwardResource
 from forge.plan.values import Desired, Key
-from forge.spec.redaction.origins import KnownValues
 from forge.stack.pods.pod_containers import containers_of, is_selected, workload_of
 from forge.stack.pods.workload_fields import pod_selector
 from forge.stack.readiness.objects import Readiness, program_of, readiness, readiness_of
@@ -133,6 +132,8 @@ class ClusterReader:
                 found += (Workload(ref, health, verdict.state.value, verdict.reason),)
             elif verdict.remark and not verdict.is_judged:
                 found += (Workload(ref, ItemHealth.UNKNOWN, verdict.state.value, verdict.remark),)
+        if self._masker.missing_inputs:
+            return tuple(replace(one, reason="") for one in found)
         seen, (before, at) = (state.generation, {one.reason for one in found}), self._secrets_read
         if seen != before or time.monotonic() - at > _SECRETS_EVERY_S:
             # A failure's reason may quote a secret. If the user may not read the Secrets, it cannot be masked
@@ -203,6 +204,7 @@ class ClusterReader:
         *source* names the container as `POD/CONTAINER`. An unknown *source* selects the first container of
         the newest pod that has a log.
         """
+        self._require_inputs()
         kube = self._adapters.kube(self._name)
         pods = self._with_pods(kube, ref)[1]
         sources = dict(_containers(pods))
@@ -224,6 +226,7 @@ class ClusterReader:
         This also adds the Secrets of their namespaces to the masker, with which the caller must mask the
         lines.
         """
+        self._require_inputs()
         kube = self._adapters.kube(self._name)
         containers = []
         for pod in _list(kube, "pods", self._namespaces(state)):
@@ -250,6 +253,8 @@ class ClusterReader:
         return workload, sorted(pods, key=_created, reverse=True)
 
     def _events(self, kube: Kube, events: Iterable[Object]) -> tuple[ItemEvent, ...]:
+        if self._masker.missing_inputs:
+            return ()
         latest = sorted(events, key=_event_time, reverse=True)[:_EVENTS]
         self._learn_secrets(kube, {event["metadata"]["namespace"] for event in latest})
         return tuple(
@@ -257,12 +262,12 @@ class ClusterReader:
             for one in latest
         )
 
+    def _require_inputs(self) -> None:
+        if error := self._masker.missing_inputs:
+            raise error.with_traceback(None)
+
     def _learn_secrets(self, kube: Kube, spaces: Iterable[str]) -> bool:
-        with self._masker.learning() as known:
-            public = known.public
-        # The Secrets are read outside the masker's lock, because a slow cluster would otherwise block all
-        # masking.
-        found = KnownValues(public=public)
+        found = self._masker.blank()
         add_cluster_secrets(found, kube, spaces)
         self._masker.learn(found)
         return True

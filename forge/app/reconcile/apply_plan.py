@@ -42,6 +42,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
 from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.schedule import Task
+from forge.plan.secret_inputs import input_hashes
 from forge.plan.services.volumes import is_named_volume
 from forge.plan.values import Desired, Key, Owner, Phase, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
@@ -99,7 +100,8 @@ def apply_plan(  # noqa: PLR0913 - independent options
     adapters = prepared.factories.adapters(desired_state.runtime)
     adapters.files.save_digests()
     masking = RunMasking(prepared, journal)
-    journal.hide_captures(desired_state.resources, masking.secrets().has_secret)
+    journal.hide_captures(desired_state.resources, masking.holds_secret)
+    hashes = _add_secret_inputs(journal, prepared)
     _repair_records(journal, prepared)
     _record_missing_fields(journal, desired_state.resources)
     for cluster in desired_state.clusters.values():
@@ -124,6 +126,8 @@ def apply_plan(  # noqa: PLR0913 - independent options
         handlers={FAULT: partial(restore_fault, journal, links, faults_remain=prepared.leaves_faults)},
         apply_links=links.apply,
         secrets=masking.secrets,
+        holds_secret=masking.holds_secret,
+        read_clusters=masking.read_clusters,
         is_live_update=prepared.restarts.is_live_update,
         note=note,
         crashing_pods=prepared.restarts.crashing_pods,
@@ -163,11 +167,27 @@ def apply_plan(  # noqa: PLR0913 - independent options
         warnings += awaiting.earlier_builds()
     for warning in warnings:
         note(WarningNote(warning))
+    _end_run(journal, outcome, None if prepared.partial else hashes, no_op=no_op)
+    return replace(plan, desired=executor.desired), outcome
+
+
+def _end_run(journal: Journal, outcome: RunOutcome, hashes: Mapping[str, str] | None, *, no_op: bool) -> None:
+    """Record the end of a run. A whole run that completes replaces the older inputs' hashes by *hashes*."""
+    if outcome.is_complete and hashes is not None:
+        journal.record_secret_inputs(hashes)
     if not no_op:
         journal.activity.end(outcome)
     if not no_op or outcome.failed:
         _record_outcome(journal, outcome)
-    return replace(plan, desired=executor.desired), outcome
+
+
+def _add_secret_inputs(journal: Journal, prepared: PreparedPlan) -> dict[str, str]:
+    """Save the hashes of the secret inputs before any can reach a cluster, and return them."""
+    hashes = input_hashes(prepared.desired_state.loaded, journal.state.key)
+    keys = [action.change.key for action in prepared.plan.actions]
+    if any(key.cluster or key.traits.is_cluster for key in keys):
+        journal.record_secret_inputs({**journal.state.secret_inputs, **hashes})
+    return hashes
 
 
 def _started_on_demand(prepared: PreparedPlan) -> list[str]:

@@ -23,7 +23,6 @@ from forge.plan.restarts.live_update import STOP_GRACE_S
 from forge.plan.shutdown import Dependencies, report_forced_end
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Verb
 from forge.retry import Deadline, retry
-from forge.spec.redaction.origins import KnownValues
 
 _RETRIES = 2
 _MAY_END = (Verb.REMOVE, Verb.REPLACE, Verb.UPDATE)
@@ -45,7 +44,8 @@ class ExecutorContext(Frozen):
             a fault.
         apply_links: Applies the network rules of the given services and clusters. It does nothing in `down`,
             where the rules go with their clusters and services.
-        secrets: Returns the values that must stay out of the output and the state.
+        secrets, read_clusters: As in `ApplyContext`.
+        holds_secret: Returns whether a captured value must stay out of the state.
         is_live_update: Returns whether a service's image changes by a live update in this run.
         note: Prints a warning.
         grace_s: If set, the seconds that a service gets to stop, in place of its own grace period.
@@ -62,7 +62,9 @@ class ExecutorContext(Frozen):
     partial: bool = False
     handlers: Mapping[str, Handler] = field(default_factory=dict)
     apply_links: Callable[[Collection[Key]], None] = lambda _: None
-    secrets: Callable[[], KnownValues] = KnownValues
+    secrets: Callable[[], Collection[str]] = tuple
+    holds_secret: Callable[[str], bool] = lambda _: False
+    read_clusters: Callable[[], str] = str
     is_live_update: Callable[[Desired], bool] = lambda _: False
     note: Callable[[str], None] = lambda _: None
     grace_s: float | None = None
@@ -220,7 +222,7 @@ class Executor:
         with self._turn(desired.key):
             self._journal.mark_creating(desired)
             made = retry_transient(lambda: self._apply(change, desired, apply_context), apply_context)
-        if made.captures and any(map(self._tools.secrets().has_secret, made.captures.values())):
+        if made.captures and any(map(self._tools.holds_secret, made.captures.values())):
             desired = replace(desired, captures_secrets=True)
         self._journal.mark_created(desired, made)
         if made.leftovers:
@@ -319,7 +321,8 @@ class Executor:
             cache=self._cache,
             apply_links=self._tools.apply_links,
             deletions=self._tools.deletions,
-            secrets=lambda: self._tools.secrets().texts(only_secret=True),
+            secrets=self._tools.secrets,
+            read_clusters=self._tools.read_clusters,
             note=self._tools.note,
             desired=self.desired,
             crashing_pods=self._tools.crashing_pods,

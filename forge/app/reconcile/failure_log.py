@@ -24,7 +24,20 @@ def save_failures(lab: LocatedLab, outcome: RunOutcome) -> None:
     # The run's own result matters more than this copy of it.
     with suppress(ForgeError, OSError):
         if lines:
-            text = "\n".join(lines).encode(errors="replace")
-            LabFiles(lab.root, lab.state_dir).write(f"{DIRECTORY}/{_FILE}", text, 0o600)
+            _write(lab, _FILE, "\n".join(lines))
         elif outcome.is_complete:
             (lab.state_dir / _FILE).unlink(missing_ok=True)
+
+
+def save_tool_output(lab: LocatedLab, name: str, text: str) -> str:
+    """Save a failed tool's masked output. Return the end of a hint: the file's path, or why there is none."""
+    path = f"logs/{name}.failed.log"
+    try:
+        _write(lab, path, text)
+    except ForgeError as error:
+        return f"; the whole output could not be saved: {error.why}"
+    return f"; the whole output is in {lab.state_dir / path}"
+
+
+def _write(lab: LocatedLab, path: str, text: str) -> None:
+    LabFiles(lab.root, lab.state_dir).write(f"{DIRECTORY}/{path}", text.encode(errors="replace"), 0o600)

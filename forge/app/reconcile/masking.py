@@ -1,63 +1,76 @@
 """Mask secrets in the progress and errors of a run, which quote tools, API servers and logs."""
 
-import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from copy import deepcopy
+from contextlib import contextmanager
 from dataclasses import replace
 
-from forge.app.adapters import namespaces
 from forge.app.journal import Journal
-from forge.app.lab import DIRECTORY
+from forge.app.masker import Masker
+from forge.app.reconcile.failure_log import save_tool_output
 from forge.app.reconcile.prepare import PreparedPlan
-from forge.app.secrets import add_cluster_secrets, add_service_values, captured_secrets, local_secrets
-from forge.errors import ForgeError, OperationFailed, Unhealthy
-from forge.host.files import LabFiles
+from forge.app.secrets import add_local_secrets, add_running_clusters, add_service_values
+from forge.errors import ForgeError, Interrupted, OperationFailed
 from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Progress
 from forge.plan.reports.run import Idle
+from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Action, Condition, Key
 from forge.scheduler import SchedulerCallbacks
-from forge.spec.redaction.origins import KnownValues
 
 _MAX_PROGRESS = 400
 """The longest line of progress, in characters. Lines are masked before they are cut."""
 
 
 class RunMasking:
-    """Masks a run's progress and errors. It reloads the secrets whenever the run may have added one."""
+    """Masks a run's progress and errors. Its set only grows, because a log may hold a replaced value."""
 
     def __init__(self, prepared: PreparedPlan, journal: Journal) -> None:
         self._prepared = prepared
         self._journal = journal
         self._adapters = prepared.factories.adapters(prepared.plan.runtime)
-        self._known = captured_secrets(journal.state)
-        self._redactor = self._known.redactor()
+        self._masker = Masker()
         self._written: list[float] | None = None
-        self._lock = threading.Lock()
 
-    def secrets(self) -> KnownValues:
-        # A step may have left an env file unreadable. The service that uses the file reports that, and
-        # masking goes on with the secrets that are already known.
-        with self._lock, suppress(ForgeError):
+    def secrets(self) -> frozenset[str]:
+        with self._current().learning() as known:
+            return known.texts(only_secret=True)
+
+    def holds_secret(self, text: str) -> bool:
+        return self._current().redactor().holds_secret(text)
+
+    def read_clusters(self, only: str | None = None) -> str:
+        """Add the clusters' Secrets, and return a notice if those of any, or of *only*, cannot be read."""
+        found = self._current().blank()
+        unread = add_running_clusters(found, self._journal.state, self._adapters)
+        self._masker.learn(found)
+        for cluster, error in unread.items():
+            if only in (None, cluster):
+                why = error.why or error.what
+                return (
+                    f"the output is withheld, because the Secrets of cluster {cluster} cannot be read: {why}"
+                )
+        return ""
+
+    def _current(self) -> Masker:
+        """Return the masker, after reading the lab's files again if the run may have added a secret."""
+        with self._masker.learning() as known:
             state = self._journal.state
             written = []
             for record in state.resources.values():
                 if record.captures or record.outputs or record.key.kind == "secret":
                     written.append(record.at)
             if written != self._written:
-                self._known = local_secrets(self._prepared.desired_state.loaded, state, self._adapters)
-                add_service_values(self._known, self._prepared.plan.desired)
-                self._redactor = self._known.redactor()
+                # A step may have left an env file unreadable. The service that uses the file reports that.
+                add_local_secrets(known, self._prepared.desired_state.loaded, state, self._adapters)
+                add_service_values(known, self._prepared.plan.desired)
                 self._written = written
-        return self._known
+        return self._masker
 
     def text(self, text: str) -> str:
         """Return a line of progress with its secrets masked, cut to at most 400 characters."""
         if isinstance(text, WarningNote):
             return WarningNote(self.text(text.message))
-        self.secrets()
-        return text if isinstance(text, Idle) else self._redactor.text(text)[:_MAX_PROGRESS]
+        return text if isinstance(text, Idle) else self._current().redactor().text(text)[:_MAX_PROGRESS]
 
     def around(self, work: SchedulerCallbacks) -> SchedulerCallbacks:
         def act(action: Action, progress: Progress) -> None:
@@ -81,31 +94,18 @@ class RunMasking:
     def mask_error(self, key: Key, error: ForgeError) -> None:
         """Mask the lab's secrets in a resource's error, in place, and save any tool output that it carries.
 
-        The message keeps values that are not known to be secret, such as a port. In the error's detail lines,
-        those values are masked too.
+        The message keeps the inputs without `secret`, such as a tag. Its detail lines do not.
         """
-        known = deepcopy(self.secrets()).with_possible()
-        # The detail of such an error quotes a pod's log, which may contain the cluster's Secrets.
-        if key.cluster is not None and isinstance(error, Unhealthy) and error.detail:
-            with suppress(ForgeError):
-                spaces = namespaces(self._adapters, self._journal.state, key.cluster)
-                add_cluster_secrets(known, self._adapters.kube(key.cluster), spaces)
-        sentences = error.what, error.why, error.hint
-        error.what, error.why, error.hint = map(known.redactor(only_secret=True).text, sentences)
-        error.args = tuple(known.redactor(only_secret=True).text(str(one)) for one in error.args)
-        error.detail = known.redactor().lines(error.detail)
+        if error.detail or not isinstance(error, Interrupted):
+            desired = self._prepared.plan.desired.get(key)
+            # A command reaches every cluster, and a pod its own. A removed step runs its undo.
+            is_command = runs_a_command(desired) if desired else key.kind == "step"
+            withheld = self.read_clusters(None if is_command else key.cluster or "")
+            if withheld and error.detail:
+                error.detail = (withheld,)
+        redactor, own = self._current().redactor(), self._masker.redactor(only_secret=True)
+        error.what, error.why, error.hint = map(own.text, (error.what, error.why, error.hint))
+        error.args = tuple(own.text(str(one)) for one in error.args)
+        error.detail = redactor.lines(error.detail)
         if isinstance(error, OperationFailed) and error.log:
-            error.hint += self._save_log(error.log[0], known.redactor().text(error.log[1]))
-
-    def _save_log(self, name: str, text: str) -> str:
-        """Save a failed tool's output in the state directory, and return a suffix for the error's hint.
-
-        The suffix gives the file's path, or says why the file could not be written.
-        """
-        lab = self._prepared.lab
-        path = f"logs/{name}.failed.log"
-        try:
-            LabFiles(lab.root, lab.state_dir).write(f"{DIRECTORY}/{path}", text.encode(), 0o600)
-        except ForgeError as error:
-            return f"; the whole output could not be saved: {error.why}"
-        return f"; the whole output is in {lab.state_dir / path}"
+            error.hint += save_tool_output(self._prepared.lab, error.log[0], redactor.text(error.log[1]))

@@ -13,11 +13,11 @@ from forge.app.lab import LocatedLab, open_attached_host
 from forge.app.systems.base import Traits, Wording
 from forge.host.engine import Engine, compose_containers
 from forge.host.engine.models import ContainerInfo
+from forge.host.files import read_secret_file
 from forge.plan.attached_lab import desired_resources
 from forge.plan.attachment import PROJECT_VARIABLE, Attachment, why_no_network_fault
 from forge.plan.faults.records import Fault
 from forge.plan.values import Desired, Key
-from forge.spec.redaction.origins import is_harmless_setting
 
 if TYPE_CHECKING:
     from forge.spec.redaction.origins import KnownValues
@@ -72,16 +72,21 @@ class ComposeProject(_Attached):
         if not containers:
             return
         engine = Engine(self._attachment.runtime)
-        variables, words = compose_containers.read_settings(engine, [one.id for one in containers])
+        variables, words, secret_files = compose_containers.read_settings(
+            engine, [one.id for one in containers]
+        )
         known.names.update(container.service for container in containers)
         addresses = _published_addresses(self._attachment)
         for variable in variables:
-            is_public = variable.is_from_image or variable.value in addresses
-            if is_public or is_harmless_setting(variable.name, variable.value):
+            if variable.is_from_image or variable.value in addresses:
                 known.add_credentials(variable.name, variable.value)
             else:
-                known.add(variable.name, variable.value)
+                known.add_variable(variable.name, variable.value)
         known.add_command(words)
+        for word in words:
+            known.add_generated(word)
+        for path in secret_files:
+            known.add_entry("", read_secret_file(path))
 
     def with_container_ids(self, faults: Sequence[Fault]) -> Sequence[Fault]:
         containers = self._containers()

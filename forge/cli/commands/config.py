@@ -47,12 +47,20 @@ def show(
     reveal: Annotated[bool, Option("--reveal", help="Show masked values, such as env.")] = False,
 ) -> None:
     """Print the expanded forge.yaml, with secrets masked."""
+    from forge.app.adapters import Adapters
+    from forge.app.secrets import add_local_secrets
+    from forge.plan.values import Owner
     from forge.spec import show as dump
+    from forge.spec.redaction.origins import KnownValues
 
     with session(flags) as (lab, console):
         loaded = lab.load()
-        text = dump.show(loaded, resolved=resolved, reveal=reveal)
-        console.result((text.rstrip("\n"),), dump.config(loaded, resolved=resolved, reveal=reveal))
+        known = KnownValues()
+        # A file that cannot be read is no reason to show nothing: forge.yaml has only its name.
+        add_local_secrets(known, loaded, None, Adapters(lab, "", Owner("", "")))
+        text = dump.show(loaded, resolved=resolved, reveal=reveal, known=known)
+        data = dump.config(loaded, resolved=resolved, reveal=reveal, known=known)
+        console.result((text.rstrip("\n"),), data)
 
 
 @app.command()

@@ -168,24 +168,30 @@ class Variable:
     is_from_image: bool
 
 
-def read_settings(engine: Engine, container_ids: Collection[str]) -> tuple[list[Variable], list[str]]:
-    """Return the containers' environment variables, and the words of their commands and health checks.
+def read_settings(
+    engine: Engine, container_ids: Collection[str]
+) -> tuple[list[Variable], list[str], list[str]]:
+    """Return the containers' variables, the words of their commands and health checks, and their secrets.
 
-    Both may hold secrets.
+    The first two may hold secrets too. A secret is the path of the file that is mounted below /run/secrets.
     """
     containers = engine.inspect("container", sorted(container_ids))
     images = engine.inspect("image", sorted({container["Image"] for container in containers}))
     image_lines = {image["Id"]: (image.get("Config") or {}).get("Env") or () for image in images}
     variables = []
     words = []
+    secret_files = []
     for container in containers:
+        for mount in container.get("Mounts") or ():
+            if mount["Type"] == "bind" and mount["Destination"].startswith("/run/secrets/"):
+                secret_files.append(mount["Source"])
         config = container["Config"]
         for line in config.get("Env") or ():
             name, _, value = line.partition("=")
             variables.append(Variable(name, value, line in image_lines.get(container["Image"], ())))
         words += [container.get("Path") or "", *(container.get("Args") or ())]
         words += (config.get("Healthcheck") or {}).get("Test") or ()
-    return variables, words
+    return variables, words, secret_files
 
 
 def names_in_settings(

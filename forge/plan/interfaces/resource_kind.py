@@ -110,6 +110,8 @@ class ApplyContext(Frozen):
         is_live_update: True if a service is replaced for a live update, so that its old process gets only a
             short grace period.
         secrets: Returns the values to mask in a command's output, before its lines are truncated.
+        read_clusters: Adds the clusters' Secrets to *secrets*. If it cannot, it returns the notice to show in
+            place of a command's output.
         note: Prints a permanent line, whereas the next *progress* message replaces the last.
         desired: The desired state of all resources of the run.
         crashing_pods: Returns a cluster's StatefulSet pods that were crashing before the run, by UID.
@@ -137,6 +139,7 @@ class ApplyContext(Frozen):
     deletions: DeletionPolicy = field(default_factory=DeletionPolicy)
     is_live_update: bool = False
     secrets: Callable[[], Collection[str]] = tuple
+    read_clusters: Callable[[], str] = str
     note: Callable[[str], None] = lambda _: None
     desired: Mapping[Key, Desired] = field(default_factory=dict)
     crashing_pods: Callable[[str], Mapping[str, str]] = lambda _: {}

@@ -2,19 +2,17 @@
 
 import json
 import re
-from base64 import b64decode, b64encode
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
 from functools import lru_cache
-from typing import cast
-from urllib.parse import quote
 
 from forge.frozen import Frozen
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Key, Verb
-from forge.spec.redaction.free_text import masked_line
+from forge.spec.redaction.logs import LogRedactor
 from forge.spec.redaction.names import CERTAIN_ENDING
 from forge.spec.redaction.plain import doubtful_arguments, is_plain_setting
+from forge.spec.redaction.shape import masked_line
 from forge.spec.redaction.values import MASK, without_secrets
 
 _BOOKKEEPING = (
@@ -34,8 +32,6 @@ _REFERENCE = re.compile(
     r"|\.volumes\[[^]]+\]\.secret\..+|\.imagePullSecrets\[[^]]+\]\.name)$"
 )
 """Matches the pod fields that a diff may show, because they hold names, such as a `secretKeyRef`."""
-_SPACE = re.compile(r"\s+|\\[nrt]")
-_SHORTEST_SUBSTRING = 4
 
 
 class FieldChange(Frozen):
@@ -104,34 +100,6 @@ def _masked_texts(before: object, after: object) -> list[object]:
     return ["\n".join(shown_old) if old else before, "\n".join(shown_new) if new else after]
 
 
-def masked_manifest(live: Object) -> Object:
-    """Return a whole object without its bookkeeping, and with the values masked that a plan would mask."""
-    metadata = {key: value for key, value in live["metadata"].items() if key != "managedFields"}
-    whole = {
-        **live,
-        "metadata": metadata
-        | {key: one for key, one in _content(live)["metadata"].items() if key in metadata},
-    }
-    masked = without_secrets(whole, ("object",))
-    # The status is why the object is wanted. Its messages may well say "secret:", and quote none.
-    return {
-        key: one if key == "status" else _without_credentials(one)
-        for key, one in cast("Object", masked).items()
-    }
-
-
-def _without_credentials(value: object) -> object:
-    if isinstance(value, dict):
-        return {key: _without_credentials(one) for key, one in value.items()}
-    if isinstance(value, list):
-        return list(map(_without_credentials, value))
-    if not isinstance(value, str):
-        return value
-    if contains_secret(value, ()):
-        return MASK
-    return "\n".join(map(masked_line, value.split("\n"))) if "\n" in value else value
-
-
 def _is_doubtful_argument(path: str, leaves: Mapping[str, object]) -> bool:
     """Whether the field is an argument of a container's command that may be a secret, as `-pPASSWORD` is."""
     argument = _ARGUMENT.fullmatch(path)
@@ -144,41 +112,25 @@ def _is_doubtful_argument(path: str, leaves: Mapping[str, object]) -> bool:
 
 def contains_secret(text: str, secrets: Collection[str]) -> bool:
     """Whether a text has a credential, or one of the *secrets* in a form that a chart may give it."""
-    return bool(_CREDENTIAL.search(text)) or any(_occurs(secret, text) for secret in secrets if secret)
-
-
-def _occurs(secret: str, text: str) -> bool:
-    # A very short secret, such as `1`, occurs by chance in many values. It counts only as a whole value, or
-    # most of the diff would be masked.
-    if len(secret.strip()) < _SHORTEST_SUBSTRING:
-        return secret == text
-    if "\n" in secret and _without_space(secret) in _without_space(text):  # it may be indented anew
+    # A very short secret, such as `1`, occurs by chance in many values, so it counts only as a whole value.
+    if _CREDENTIAL.search(text) or (text and text in secrets):
         return True
-    return any(form in text for form in _forms(secret))
+    return bool(secrets) and _redactor(frozenset(secrets)).holds_secret(text)
 
 
-@lru_cache(maxsize=256)
-def _without_space(text: str) -> str:
-    return _SPACE.sub("", text)
+@lru_cache(maxsize=1)
+def _redactor(secrets: frozenset[str]) -> LogRedactor:
+    return LogRedactor(secret.encode(errors="replace") for secret in secrets)
 
 
-@lru_cache(maxsize=4096)
-def _forms(secret: str) -> set[str]:
-    """Return a secret as it is, and as the template functions `quote`, `urlquery` and `b64enc` write it."""
-    raw = secret.encode(errors="replace")
-    # The last characters of base64 depend on what follows the secret, such as a file's final newline.
-    base64 = b64encode(raw).decode()[: len(raw) * 8 // 6]
-    return {secret, json.dumps(secret)[1:-1], quote(raw, safe=""), base64}
-
-
-def secret_values(objects: Iterable[Object]) -> Iterator[str]:
-    """Yield the values of the Secrets among the objects, in plain text and base64."""
-    for secret in (one for one in objects if one.get("kind") == "Secret"):
-        for _, value in _leaves(data := [secret.get("data"), secret.get("stringData")], data):
-            if value:
-                yield from (str(value), b64encode(str(value).encode(errors="replace")).decode())
-                with suppress(ValueError):
-                    yield b64decode(str(value), validate=True).decode().strip()
+def without_old_values(diff: ObjectDiff) -> ObjectDiff:
+    """Mask what an object has now, also where that only moves to another field."""
+    old = {field.before for field in diff.fields if isinstance(field.before, str)}
+    fields = []
+    for field in diff.fields:
+        after = MASK if isinstance(field.after, str) and field.after in old else field.after
+        fields.append(FieldChange(field.path, None if field.before is None else MASK, after))
+    return replace(diff, fields=tuple(fields))
 
 
 def _content(whole: Object) -> Object:

@@ -92,6 +92,7 @@ def compose_document(
 def _identity(project: Project) -> ProjectIdentity:
     volumes = {volume_name(name, project): volume for name, volume in project.section("volumes").items()}
     project_name = project.model.get("name", "")
+    secrets = project.section("secrets").values()
     with_name = []
     for key, volume in project.section("volumes").items():
         if volume.get("name") != f"{project_name}_{key}":
@@ -108,6 +109,8 @@ def _identity(project: Project) -> ProjectIdentity:
             lab_name(name): tuple(replica_names(name, project)) for name in project.section("services")
         },
         restarted_with=_restarted_with(project),
+        secret_files=tuple(one["file"] for one in secrets if one.get("file")),
+        secret_variables=tuple(one["environment"] for one in secrets if one.get("environment")),
     )
 
 

@@ -47,6 +47,7 @@ class ProjectIdentity(Frozen):
             PROJECT_KEY.
         replicas: By the lab's name of each Compose service, the names of its replicas.
         restarted_with: By the lab's name of a service, the services that depend on it with `restart: true`.
+        secret_files, secret_variables: The absolute paths and the variables from which its `secrets` come.
     """
 
     name: str
@@ -58,6 +59,8 @@ class ProjectIdentity(Frozen):
     volumes_with_name: tuple[str, ...] = ()
     replicas: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     restarted_with: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    secret_files: tuple[str, ...] = ()
+    secret_variables: tuple[str, ...] = ()
 
 
 class ComposeFailed(Exception):

@@ -7,17 +7,21 @@ would cut a value in two, and leave the rest unrecognized.
 import base64
 import hashlib
 import re
+import string
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import accumulate
 
-from forge.spec.redaction.names import CERTAIN_ENDING
+from forge.spec.redaction.names import CERTAIN_ENDING, CERTAIN_ENDINGS
 from forge.spec.redaction.private_keys import Span, private_keys_in
+from forge.spec.redaction.shape import looks_generated
 from forge.spec.redaction.values import MASK
 
 _MIN_LENGTH = 4
 """The minimum length of a value that is masked. Masking shorter values would garble the text."""
+_CHUNK = re.compile(".{4}")
 _PIECE = 16
 _PIECES_UP_TO = 256
 """How many leading characters of a secret's hex or base64 form are searched for in short pieces.
@@ -27,18 +31,21 @@ A log may wrap or truncate a long encoded secret, so a search for the whole woul
 _VALUE_END = r"""[.,:)\]}]*(?![^\s&;"'\\])"""
 _PROSE = rf"""(?-i:[A-Za-z][a-z]{{0,15}}|[A-Z]{{1,5}})(?:=\\?"|{_VALUE_END})"""
 """Matches a word after `Bearer` or `Basic` that is no token, as in "invalid bearer token" or `realm="x"`."""
+_LABELS = [re.compile(rf"""{one}(?=["'\\=:])""") for one in CERTAIN_ENDINGS]
+_LABELS += map(re.compile, ("authorization", "bearer ", "basic "))
+"""What `_AFTER_LABEL` needs on a line, in lower case. Separate patterns are much faster than one."""
+_AFTER_LABEL = re.compile(
+    rf"""(?:{CERTAIN_ENDING}(?:=["']?|\\?["']:[ ]?\\?["'])"""
+    # A name after a slash is a resource's key, as in "secret/db-password: not created yet".
+    r"""|(?<![\w./-])[\w.-]{0,64}?(?:api-key|password):[ ]"""
+    r"""|authorization[\\"':=\[ ]{1,8}(?:Bearer|Basic)[ ]+"""
+    rf"""|\b(?:Bearer|Basic)[ ]++(?!{_PROSE})"""
+    # These only say whether there is a secret, as in MySQL's "(using password: YES)".
+    rf""")(?!(?:true|false|yes|no|null|none|<nil>){_VALUE_END})([^\s&;"'\\]+)""",
+    re.IGNORECASE,
+)
 _CREDENTIALS = (
-    re.compile(
-        rf"""(?:{CERTAIN_ENDING}(?:=["']?|\\?["']:[ ]?\\?["'])"""
-        # A name after a slash is a resource's key, as in "secret/db-password: not created yet".
-        r"""|(?<![\w./-])[\w.-]{0,64}?(?:api-key|password):[ ]"""
-        r"""|authorization[\\"':=\[ ]{1,8}(?:Bearer|Basic)[ ]+"""
-        rf"""|\b(?:Bearer|Basic)[ ]++(?!{_PROSE})"""
-        # These only say whether there is a secret, as in MySQL's "(using password: YES)".
-        rf""")(?!(?:true|false|yes|no|null|none|<nil>){_VALUE_END})([^\s&;"'\\]+)""",
-        re.IGNORECASE,
-    ),
-    re.compile(r"(?<![\w-])(eyJ[\w-]+\.[\w-]+\.[\w-]+)"),  # a JWT
+    re.compile(r"(eyJ(?<![\w-]eyJ)[\w-]+\.[\w-]+\.[\w-]+)"),  # a JWT
     re.compile(r"""["'](?:[dpq]|dp|dq|qi)\\?["']:[ ]?\\?["']([\w-]{43,})"""),  # the private parts of a JWK
     # A short word without a password is a user, as in ssh://git@. After `host:80?`, the @ is in the query.
     re.compile(r'://(?![a-z][a-z_-]{0,15}@|[\w.-]+(?::[0-9]+)?\?\w+=)([^\s/"]+)@'),
@@ -48,7 +55,10 @@ _EXISTING_SECRET = re.compile(r"--existing-?secret=", re.IGNORECASE)
 _ESCAPE = r"(?:%(?:25)?[0-9A-Fa-f]{2}|\\{1,4}(?:u[0-9A-Fa-f]{4}|x[0-9A-Fa-f]{2}|[0-7]{3}|[tbf])|&#?\w{1,8};)"
 _QUOTED = {" ": r"|\+|%2B", "'": r"""|'\\''|'"'"'|''""", '"': '|""'}
 _RUNS = re.compile(r"([A-Za-z0-9]+)|\\+|.", re.DOTALL)
-_ENCODED_WORD = re.compile(r"[\w+/%\\-]+=*", re.ASCII)
+_ENCODED_CHARACTERS = string.ascii_letters + string.digits + "_+/%\\-"
+_ENCODED_WORD = re.compile(f"[{re.escape(_ENCODED_CHARACTERS)}]*=*")
+_ONLY_RUNS = bytes(code if bytes([code]).isalnum() else ord(" ") for code in range(256))
+_HEADING = re.compile(r"(?:- )?[\w./-]+:(?: [|>]-?)?|\[[\w. -]+\]")
 _WHOLE_KEY = re.compile(
     r"(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----.*?(?:-----END [A-Z ]{0,20}PRIVATE KEY-----|\Z))", re.DOTALL
 )
@@ -70,8 +80,9 @@ class LogRedactor:
         self._words = {word for word in words if len(word) >= _MIN_LENGTH and word.encode() not in values}
         values |= {word.encode() for word in self._words}
         lines = {line.strip() for value in values for line in value.decode("utf-8", "replace").splitlines()}
-        self._plain = {line: _words(line) for line in lines if len(line) >= _MIN_LENGTH}
-        self._encoded = {form: _words(form) for value in values for form in _encodings(value)}
+        headings = {line for line in lines if is_heading(line) and line.encode() not in values}
+        self._plain = _Index(line for line in lines - headings if len(line) >= _MIN_LENGTH)
+        self._encoded = _Index({form for value in values for form in _encodings(value)})
         self._names = set(names)
 
     def text(self, text: str, *, patterns: bool = True, keys: bool = True) -> str:
@@ -83,7 +94,7 @@ class LogRedactor:
         """
         spans = [*self._outside_names(text, self._known(text))]
         if patterns:
-            spans += [match.span(1) for pattern in _CREDENTIALS for match in pattern.finditer(text)]
+            spans += [match.span(1) for match in _credentials(text)]
         if patterns and keys:
             spans += private_keys_in(text)
         pieces: list[str] = []
@@ -106,20 +117,27 @@ class LogRedactor:
             return [self.document(inner) for inner in value]
         return self.text(value) if isinstance(value, str) else value
 
+    def holds_secret(self, text: str) -> bool:
+        return any(self._outside_names(text, self._known(text)))
+
     def _known(self, text: str) -> list[Span]:
+        runs = b" ".join(set(text.encode("ascii", "replace").translate(_ONLY_RUNS).split())).decode()
+        chunks = {"", *_CHUNK.findall(runs)}
         spans = [
             (start, end)
-            for value, (start, end) in _find(self._plain, text)
+            for value, (start, end) in self._plain.find(text, runs, chunks)
             if value not in self._words
             or not (text[start - 1 : start].isalpha() or text[end : end + 1].isalpha())
         ]
         # The first and last characters of a value in base64 depend on the bytes around it, so they are not
         # part of the match. The whole encoded word is masked to cover them.
-        if encoded := sorted(span for _, span in _find(self._encoded, text)):
-            starts = [start for start, _ in encoded]
-            words = (word.span() for word in _ENCODED_WORD.finditer(text))
-            spans += [(a, b) for a, b in words if bisect_left(starts, a) < bisect_left(starts, b)]
-        return spans + encoded
+        done = 0
+        for start, end in sorted(span for _, span in self._encoded.find(text, runs, chunks)):
+            if end > done and (rest := _ENCODED_WORD.match(text, end)):
+                word_start = done + len(text[done:start].rstrip(_ENCODED_CHARACTERS))
+                done = rest.end()
+                spans.append((word_start, done))
+        return spans
 
     def _outside_names(self, text: str, spans: list[Span]) -> Iterator[Span]:
         """Yield the spans to mask, except those inside a public name, as `postgres` in `postgres:16`."""
@@ -137,26 +155,48 @@ def credentials_in(text: str) -> Iterator[str]:
     For a URL's `user:password`, only the password is yielded.
     """
     text = _EXISTING_SECRET.sub("", text)
-    for pattern in (*_CREDENTIALS, _WHOLE_KEY):
-        for match in pattern.finditer(text):
-            yield match[1].split(":", 1)[-1] if match[0].startswith("://") else match[1]
+    for match in (*_credentials(text), *_WHOLE_KEY.finditer(text)):
+        yield match[1].split(":", 1)[-1] if match[0].startswith("://") else match[1]
 
 
-def _find(values: Mapping[str, list[str]], text: str) -> Iterator[tuple[str, Span]]:
-    """Yield each occurrence of each value in *text*, with its span, even if its punctuation is escaped.
+def is_heading(line: str) -> bool:
+    """Whether a line of a file, such as `route:` or `[default]`, only introduces the lines below it."""
+    return bool(_HEADING.fullmatch(line)) and not looks_generated(line)
 
-    *values* maps each value to its runs of letters and digits. Escaping does not change those runs, so a text
-    that lacks one is ruled out quickly.
+
+def _credentials(text: str) -> Iterator[re.Match[str]]:
+    lowered = text.encode("ascii", "replace").lower().decode()  # str.lower may change the length
+    end = 0
+    for at in sorted(found.start() for label in _LABELS for found in label.finditer(lowered)):
+        if at >= end:
+            end = text.find("\n", at) + 1 or len(text)
+            yield from _AFTER_LABEL.finditer(text, text.rfind("\n", 0, at) + 1, end)
+    for pattern in _CREDENTIALS:
+        yield from pattern.finditer(text)
+
+
+class _Index:
+    """Finds many values in a text, at a cost that does not grow with the number of absent ones.
+
+    Escaping does not change a value's runs of letters and digits. If the text is cut into chunks of four
+    characters, a run of seven has a whole chunk wherever it begins, so most values need no search.
     """
-    for value, words in values.items():
-        match = _pattern(value).search(text) if all(word in text for word in words) else None
-        while match:
-            yield value, match.span()
-            match = match.re.search(text, match.start() + 1)  # it may overlap itself
 
+    def __init__(self, values: Iterable[str]) -> None:
+        self._runs = {value: re.findall(r"[A-Za-z0-9]+", value) for value in values}
+        self._by_chunk: dict[str, list[str]] = defaultdict(list)
+        for value, runs in self._runs.items():
+            longest = max(runs, key=len, default="")
+            for chunk in [longest[at : at + 4] for at in range(4)] if len(longest) >= 7 else [""]:
+                self._by_chunk[chunk].append(value)
 
-def _words(value: str) -> list[str]:
-    return sorted(set(re.findall(r"[A-Za-z0-9]+", value)), key=len, reverse=True)
+    def find(self, text: str, runs: str, chunks: set[str]) -> Iterator[tuple[str, Span]]:
+        """Yield each occurrence of each value. *runs* and *chunks* are the text's distinct ones."""
+        for value in set().union(*(self._by_chunk[one] for one in self._by_chunk.keys() & chunks)):
+            match = _pattern(value).search(text) if all(run in runs for run in self._runs[value]) else None
+            while match:
+                yield value, match.span()
+                match = match.re.search(text, match.start() + 1)  # it may overlap itself
 
 
 @lru_cache(maxsize=1024)

@@ -41,6 +41,7 @@ _SETTINGS = frozenset({"file", "path", "dir", "domain", "issuer", "ttl", "timeou
 """A name with such an ending, as `COOKIE_DOMAIN`, usually holds a setting about a secret."""
 _OFTEN_ALONE = ("key", "keys", "auth", "webhook")
 """Words that are common in charts by themselves. With a qualifier, or as a variable, they hold the secret."""
+_CONNECTION_DETAIL = re.compile(r"\b(?:pg|db)?(?:host|port|user|database|db)(?: ?name)?$|^namespace$")
 _NAME_PART = re.compile(r"[A-Z]?[a-z0-9]+|[A-Z0-9]+(?![a-z])")
 
 
@@ -80,13 +81,18 @@ def may_select_key(name: str) -> bool:
     return len(parts) > 1 and parts[-1] in ("key", "keys") and parts[-2] not in _KEY_KINDS
 
 
+def names_connection_detail(name: str) -> bool:
+    """Whether an entry of a Secret is a host, port, user or database, which errors need to name."""
+    parts = [part.lower() for part in _NAME_PART.findall(name)]
+    return bool(_CONNECTION_DETAIL.search(" ".join(parts))) and not may_name_secret(name)
+
+
 def _ending(word: str) -> str:
     if word in _AMBIGUOUS or word in _WHOLE_WORDS:
-        return rf"(?<=[-_.]){word}"
+        return rf"{word}(?<=[-_.]{word})"  # a pattern that starts with a letter is found sooner
     return re.sub(r"(key$|url$|string$|api(?=url))", r"[-_]?\1", word)
 
 
-CERTAIN_ENDING = "(?:{})".format(
-    "|".join(_ending(word) for word, secrecy in _WORDS.items() if secrecy is Secrecy.CERTAIN)
-)
+CERTAIN_ENDINGS = [_ending(word) for word, secrecy in _WORDS.items() if secrecy is Secrecy.CERTAIN]
+CERTAIN_ENDING = f"(?:{'|'.join(CERTAIN_ENDINGS)})"
 """A regular expression for the end of a certain name, to search for in text without regard to case."""

@@ -1,39 +1,39 @@
-"""Classify a lab's values as secret, public or unclassified, by where they come from.
+"""The set of values that every output masks, and the rules by which a value joins it. No I/O.
 
-An unclassified value, such as that of an ordinary environment variable, might be secret. It is masked too,
-unless it equals a public input or the name of a resource.
+A value joins by where it comes from, by its name, or else by its shape. `forge.app.secrets` reads the files
+and clusters that feed the set.
 """
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from forge.spec.parser.nodes import Path
-from forge.spec.redaction.free_text import URL_DELIMITER, is_free_text, random_words
-from forge.spec.redaction.logs import LogRedactor, credentials_in
-from forge.spec.redaction.names import Secrecy, is_secret_name, may_name_secret, may_select_key
-from forge.spec.redaction.plain import is_plain_setting
+from forge.spec.redaction.logs import LogRedactor, credentials_in, is_heading
+from forge.spec.redaction.names import Secrecy, is_secret_name, may_select_key, names_connection_detail
+from forge.spec.redaction.shape import generated_words, looks_generated
 from forge.spec.redaction.spans import COMMAND_KEYS
-from forge.spec.redaction.values import MASK, without_secrets
+from forge.spec.redaction.values import FREE_FORM, MASK, fields_of, without_secrets
 
 if TYPE_CHECKING:
     from forge.spec.load import Loaded
 
 _SHORT = 6
-"""The length below which a value that only might be secret is masked just where no letter adjoins it."""
-_SETTING_NAME = re.compile(
-    r"(.*_)?(LOG|LEVEL|MODE|ENV|FORMAT|HOST|PORT|REGION|ZONE|LANG|TZ|USER|DB|DATABASE|NAME|VERSION|TAG)",
-    re.IGNORECASE,
-)
-_SETTING_VALUE = re.compile(r"[\w./-]+")
+"""The length below which an input without `secret` is masked only where no letter adjoins it."""
+_STOCK = frozenset({"null", "none", "secret", "password", "postgres", "mysql", "redis", "root", "admin"})
+"""Placeholders and default passwords. Everyone knows them, and errors use them as ordinary words."""
+_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]*-----END CERTIFICATE-----")
+_PEM_BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----[A-Za-z0-9+/=\s]*")
+_URL_DELIMITER = re.compile(r"[@:/?#&%]")
+_ONE_NAME = re.compile(r"[\w.:@-]+")
+_IDENTIFIER_KEY = re.compile(r".*(?:image|repository|tag|digest|sha256|version|name)", re.IGNORECASE)
 _PORT_NAME = re.compile(r"(.*_|PG)?PORT", re.IGNORECASE)
 _PORT_NUMBER = re.compile(r"[0-9]{1,5}")
 _THIS_MACHINE = ("localhost", "127.0.0.1", "::1", "0.0.0.0")  # noqa: S104 - compared, not bound
 _ARGUMENT = re.compile(r""""([^"]*)"|'([^']*)'|([^\s"';|&]+)""")
-_SETTING = re.compile(r"""\b(\w++)["']?[ \t]*[:=][ \t]*["']?([\w.-]+)["']?[ \t]*(?=[,}\]#\r\n]|\Z)""")
 _BESIDE_SELECTED_KEY = ("operator", "effect", "name", "secretName")
 """Beside one of these fields, `key` selects a label or an entry of a Secret."""
 _KEY_NAME = re.compile(r"[a-z]{1,15}([-_.][a-z]{1,15})*")
@@ -44,46 +44,67 @@ _PROPERTY = re.compile(r"cluster\.properties\.([\w-]+)")
 
 @dataclass(repr=False)
 class KnownValues:
-    """The values that a lab uses, grouped by whether they must be masked in output.
+    """The values to mask in a lab's output. The set is never saved.
 
     Attributes:
-        secret: The values that are known or evident secrets.
-        unclassified: The values that might be secret. They are masked unless they are in `public` or `names`.
-        public: The values of the inputs with `secret: false`.
-        names: The names of the lab and of its clusters, services and images, which every output shows.
-        inputs: The values of the inputs without `secret: false`. They are in `secret` or `unclassified` too.
-        possible: The values under a name that only may be a secret's, such as `key`. Plans and errors mask
-            them, but logs do not.
+        secret: The values that are masked everywhere.
+        inputs: The values of the inputs without `secret`. Forge's own sentences show them.
+        public: The values of the inputs with `secret: false`, which join by no name and no shape.
+        names: The lab's names, image references and folders, which every output shows whole.
     """
 
     secret: set[bytes] = field(default_factory=set)
-    unclassified: set[str] = field(default_factory=set)
+    inputs: set[str] = field(default_factory=set)
     public: set[str] = field(default_factory=set)
     names: set[str] = field(default_factory=set)
-    inputs: set[str] = field(default_factory=set)
-    possible: set[str] = field(default_factory=set)
 
-    def add(self, name: str, value: str) -> None:
-        """Record a variable's value, so that it is masked in output.
+    def add_marked(self, value: bytes) -> None:
+        """Add a secret input, or a generated or captured secret. It joins whole, whatever it says."""
+        lines = map(str.strip, value.decode("utf-8", "replace").splitlines())
+        self.secret.update([value, *map(_encode, filter(is_heading, lines))])
 
-        The parts that are evidently secret go into `secret`. The whole value goes into `unclassified`, unless
-        it is a port number or a local address such as 127.0.0.1.
-        """
+    def add_input(self, name: str, value: str, *, is_marked: bool = False) -> None:
+        """Add an input or a Compose variable, unless it is only a port number or a local address."""
+        self.add_credentials(name, value, is_named=is_marked)
+        if is_marked or (is_secret_name(name) and value not in self.public):
+            self.add_marked(_encode(value))
+        elif (
+            not (_PORT_NAME.fullmatch(name) and _PORT_NUMBER.fullmatch(value)) and value not in _THIS_MACHINE
+        ):
+            self.inputs.add(value)
+
+    def add_entry(self, key: str, value: bytes) -> None:
+        """Add an entry of a Secret or the like, unless it is a host, port, user or database."""
+        text = value.decode("utf-8", "replace")
+        self.add_credentials("", text)
+        if not (names_connection_detail(key) and _ONE_NAME.fullmatch(text.strip())):
+            self._add(value)
+
+    def add_variable(self, name: str, value: str) -> None:
+        """Add a variable's value if its name or its shape suggests a secret."""
         self.add_credentials(name, value)
-        is_port = _PORT_NAME.fullmatch(name) and _PORT_NUMBER.fullmatch(value)
-        if not is_port and value not in _THIS_MACHINE:
-            self.unclassified.add(value)
+        self.add_generated(value)
+        if "\n" not in value.strip() and "{{" not in value and self._is_generated(value):
+            self._add(_encode(value))
 
-    def add_credentials(self, name: str, value: str) -> None:
-        """Record the parts of a variable's value that are evidently secret, so that they get masked.
+    def add_generated(self, text: str) -> None:
+        """Add the words of a text that look generated."""
+        # A certificate is public, and `add_credentials` takes a private key as a whole.
+        for word in generated_words(_PEM_BLOCK.sub(" ", text)):
+            if self._is_generated(word):
+                self._add(_encode(word))
 
-        These are the whole value if the name suggests a secret, and any credentials in it, such as a URL's
-        password. A value that is declared public is skipped, and so is a part with a `{{ }}` template.
+    def add_credentials(self, name: str, value: str, *, is_named: bool = False) -> None:
+        """Add a value whose name suggests a secret, and any credentials in a value, such as a URL's password.
+
+        *is_named* says that it is a secret under any name. A part with a `{{ }}` template is skipped.
         """
         if value not in self.public:
-            parts = _with_pieces(value) if is_secret_name(name) else []
+            parts = _with_pieces(value) if is_named or is_secret_name(name) else []
             parts += (form for part in credentials_in(value) for form in (part, unquote(part)))
-            self.secret.update(_encode(part) for part in parts if "{{" not in part)
+            for part in parts:
+                if "{{" not in part:
+                    self._add(_encode(part))
 
     def add_command(self, arguments: Sequence[str]) -> None:
         """Record the credentials in a command, such as the argument after `--requirepass`.
@@ -97,162 +118,98 @@ class KnownValues:
             flag, _, value = word.partition("=") if word.startswith("-") else (previous, "", word)
             takes_value = flag.startswith("--") and "=" not in flag and not flag.startswith("--no-")
             # A path or a variable only says where the secret is. A password in base64 may begin with `/` too.
-            is_location = value.startswith(("/", "./", "$")) and not any(random_words(value))
+            is_location = value.startswith(("/", "./", "$")) and not looks_generated(value)
             if takes_value and not any(map(str.isspace, flag)) and not is_location:
                 self.add_credentials(flag, value)
 
-    def with_possible(self) -> KnownValues:
-        """Return the values to mask in a plan or an error, which include the `possible` ones."""
-        return replace(self, unclassified=self.unclassified | self.possible)
-
-    def texts(self, *, only_secret: bool = False) -> set[str]:
-        """Return the values to mask: the secrets, and the unclassified values that are not public.
-
-        With *only_secret*, the unclassified values are left out.
-        """
-        secrets = {value.decode("utf-8", "replace").strip() for value in self.secret}
-        return secrets if only_secret else secrets | (self.unclassified - self.public - self.names)
-
-    def has_secret(self, text: str) -> bool:
-        """Whether the text holds a secret or a private input, and so must stay out of the state."""
-        private = replace(self, unclassified=self.unclassified & self.inputs)
-        return private.redactor().text(text, patterns=False) != text
+    def texts(self, *, only_secret: bool = False) -> frozenset[str]:
+        """Return the values to mask. With *only_secret*, the inputs without `secret` are left out."""
+        secrets = frozenset(value.decode("utf-8", "replace").strip() for value in self.secret)
+        return secrets if only_secret else secrets | (self.inputs - self.public - self.names)
 
     def redactor(self, *, only_secret: bool = False) -> LogRedactor:
-        doubtful = set() if only_secret else self.unclassified - self.public - self.names
-        words = {value for value in doubtful if len(value) < _SHORT and value.isascii()}
-        return LogRedactor([*self.secret, *map(_encode, doubtful - words)], words, self.names)
+        inputs = set() if only_secret else self.inputs - self.public - self.names
+        words = {value for value in inputs if len(value) < _SHORT and value.isascii()}
+        return LogRedactor([*self.secret, *map(_encode, inputs - words)], words, self.names)
+
+    def _add(self, value: bytes) -> None:
+        for part in _CERTIFICATE.split(value):
+            text = part.decode("utf-8", "replace").strip()
+            if text and text.lower() not in _STOCK and text not in self.public:
+                self.secret.add(part)
+
+    def _is_generated(self, text: str) -> bool:
+        """Whether a text looks generated apart from the names and inputs in it, which have other rules."""
+        if not looks_generated(text):
+            return False
+        others = {one for one in (*self.names, *self.public, *self.inputs) if len(one) >= _SHORT}
+        if any(text in one for one in others):
+            return False
+        for one in sorted((one for one in others if one in text), key=len, reverse=True):
+            text = text.replace(one, " ")
+        return looks_generated(text)
 
 
-def _known_inputs(loaded: Loaded) -> KnownValues:
-    """Classify the `${env:NAME}` inputs and Compose variables in use as secret, public or unclassified."""
-    spec = loaded.environment.spec
-    private, marked = loaded.private_inputs, {entry.name for entry in spec.inputs if entry.secret}
-    known = KnownValues(
-        public=set(loaded.inputs.values()) - set(private.values()), inputs=set(private.values())
-    )
-    known.names = {
-        loaded.environment.metadata.name,
-        *spec.stacks,
-        *(s.image for s in spec.services if s.image),
-    }
+def known_values(loaded: Loaded, known: KnownValues | None = None) -> KnownValues:
+    """Add a lab's inputs and the secrets that stand in its forge.yaml to a set, and return the set."""
+    known = known or KnownValues()
+    spec, private = loaded.environment.spec, loaded.private_inputs
+    known.public = set(loaded.inputs.values()) - set(private.values())
+    known.names.update([loaded.environment.metadata.name, *spec.stacks])
     for entries in (spec.clusters, spec.services, spec.images, spec.volumes):
         known.names.update(entry.name for entry in entries)
+    known.names.update(service.image for service in spec.services if service.image)
     known.names.update(cluster.node_image for cluster in spec.clusters if cluster.node_image)
+    marked = {entry.name for entry in spec.inputs if entry.secret}
+    marked.update(name for project in loaded.compose_projects for name in project.secret_variables)
     for name, value in private.items():
-        known.add(name, value)
-        if name in marked:
-            known.secret.update(map(_encode, _with_pieces(value)))
-    return known
-
-
-def known_values(loaded: Loaded, chart_values: Iterable[object] = ()) -> KnownValues:
-    """Collect a lab's inputs and the values that `config show` masks, for masking them in logs.
-
-    Each value is classified as secret, public or unclassified. *chart_values* has the contents of the helm
-    steps' values files, which count as if forge.yaml held them.
-    """
-    known, spec = _known_inputs(loaded), loaded.environment.spec
-    mounted = tuple(volume.target for service in spec.services for volume in service.volumes)
+        known.add_input(name, value, is_marked=name in marked)
     whole = loaded.environment.model_dump(by_alias=True, mode="json", exclude={"spec": {"inputs"}})
-    scalars = _scalars(whole, ())
-    for values in chart_values:
-        scalars += _scalars(values, _CHART_VALUES)
-    texts = [loaded.source.text, *(document.text for document in loaded.source.documents.values())]
-    literals = set(_SETTING.findall("\n".join(texts)))
-    printed: set[str] = set()
-    masked_properties: set[str] = set()
-    for scalar in scalars:
-        name, value = scalar.name, scalar.text
-        known.add_credentials("", value)
-        random = set(random_words(value)) if is_free_text(scalar.path) else set()
-        known.unclassified |= random
-        properties = _properties_in(value, loaded)
-        if scalar.secrecy is Secrecy.CERTAIN:
-            # A plan prints a variable that the lab's file sets to a plain word, so a log can keep that word.
-            is_literal = (name, value) in literals or "values" in scalar.path[3:]
-            is_word = is_literal and "env" in scalar.path[3:] and is_plain_setting(scalar.label, value)
-            is_setting = is_word or is_harmless_setting(name, value) or value.startswith(mounted)
-            if is_secret_name(name) or not is_setting:
-                for text in (value, *properties):
-                    known.add(name, text)
-                masked_properties |= properties
-        elif scalar.secrecy is Secrecy.POSSIBLE:
-            known.possible |= {value, *properties}
-        flag, _, flag_value = value.partition("=")
-        if scalar.secrecy is Secrecy.NONE and not (random or may_name_secret(flag) or may_name_secret(name)):
-            printed.add(flag_value if flag.startswith("--") else value)
-    for command in _commands(whole):
-        known.add_command(command)
-    # `config show` prints these values in another field, as a gateway's name in its arguments.
-    printed -= masked_properties
-    known.unclassified -= {value for value in printed if not any(one in value for one in known.inputs if one)}
+    add_values(known, loaded, whole, ())
     return known
+
+
+def add_values(known: KnownValues, loaded: Loaded, settings: object, path: Path = _CHART_VALUES) -> None:
+    """Add the secrets in the part of the configuration at *path*, or in a chart's values."""
+    leaves = dict(_leaves(settings, path))
+    masked = dict(_leaves(without_secrets(settings, path, hides=Secrecy.CERTAIN), path))
+    commands: dict[Path, list[str]] = {}
+    for place, value in leaves.items():
+        text, fields = str(value), fields_of(place)
+        name = fields[-1] if fields else ""
+        if name == "value":
+            name = str(leaves.get((*place[:-1], "name"), name))
+        known.add_credentials("", text)
+        if place[-2] in COMMAND_KEYS and isinstance(place[-1], int):
+            commands.setdefault(place[:-1], []).append(text)
+            known.add_generated(text)
+        elif not _is_reference(place, leaves):
+            # A template is shown, but what it yields is not.
+            for one in (text, *_properties_in(text, loaded)):
+                is_hidden = masked[place] == MASK or ("{{" in text and is_secret_name(name))
+                _add_value(known, fields, name, one, is_hidden=is_hidden)
+    for command in commands.values():
+        known.add_command(command)
+
+
+def _add_value(known: KnownValues, fields: Sequence[str], name: str, text: str, *, is_hidden: bool) -> None:
+    """Add one configured value. *is_hidden* says that `config show` hides it by position or name."""
+    is_variable = "env" in fields or tuple(fields[-3:-1]) == ("build", "args") or fields[-1:] == ["content"]
+    is_patch = fields[-2:] == ["patches", "patch"]
+    # In a section such as `credentials`, an image or a Secret's name is still no secret.
+    is_identifier = bool(_IDENTIFIER_KEY.fullmatch(name)) and "data" not in fields
+    if is_variable or (is_hidden and is_secret_name(name)):
+        known.add_variable(name, text)
+    elif is_hidden and not (is_patch or is_identifier or "{{" in text):
+        known.add_entry(name, _encode(text))
+    elif not is_identifier and any(one in FREE_FORM or one in COMMAND_KEYS for one in fields):
+        known.add_generated(text)
 
 
 def _properties_in(template: str, loaded: Loaded) -> set[str]:
     """Return the values that each `cluster.properties.NAME` in a template has in the lab's clusters."""
-    values: set[str] = set()
-    for key in _PROPERTY.findall(template):
-        values.update(str(cluster.properties.get(key, "")) for cluster in loaded.environment.spec.clusters)
-    return values
-
-
-def is_harmless_setting(name: str, value: str) -> bool:
-    """Whether a variable looks like `LOG_LEVEL=info`. Masking such a value would only spoil the logs."""
-    return bool(_SETTING_NAME.fullmatch(name) and _SETTING_VALUE.fullmatch(value))
-
-
-class _Scalar(NamedTuple):
-    """One value of the configuration.
-
-    Attributes:
-        name: The value's key, or for the `value` of a pod's variable, the variable's name.
-        secrecy: CERTAIN if it is masked as a secret or a variable, POSSIBLE if only for a name such as `key`.
-    """
-
-    path: Path
-    name: str
-    text: str
-    secrecy: Secrecy
-
-    @property
-    def label(self) -> str:
-        """The first key above the value that may name a secret, or else the value's own name."""
-        keys = [step for step in self.path[3:-1] if isinstance(step, str)]
-        return next(filter(may_name_secret, keys), self.name)
-
-
-def _scalars(settings: object, path: Path) -> list[_Scalar]:
-    """Return the strings and numbers of the part of the configuration at *path*."""
-    certain = dict(_leaves(without_secrets(settings, path, hides=Secrecy.CERTAIN), path))
-    possible = dict(_leaves(without_secrets(settings, path), path))
-    leaves = dict(_leaves(settings, path))
-    scalars = []
-    for place, value in leaves.items():
-        keys = [step for step in place if isinstance(step, str)]
-        name = keys[-1]
-        if name == "value":
-            name = str(leaves.get((*place[:-1], "name"), name))
-        is_template = "{{" in str(value)  # it is shown, but what it yields is not
-        if _is_reference(place, leaves):
-            secrecy = Secrecy.NONE
-        elif certain[place] == MASK or (is_template and is_secret_name(name)):
-            secrecy = Secrecy.CERTAIN
-        # A whole section may have such a name, as a chart's `webhook` has. Its settings are no secrets.
-        elif (possible[place] == MASK or is_template) and _is_possible(keys, name, str(value)):
-            secrecy = Secrecy.POSSIBLE
-        else:
-            secrecy = Secrecy.NONE
-        scalars.append(_Scalar(place, name, str(value), secrecy))
-    return scalars
-
-
-def _is_possible(keys: Sequence[str], name: str, text: str) -> bool:
-    """Return True if a value may be a secret, judging by its own key or its parent's, such as `auth`."""
-    if text.startswith(("/", "./")):  # it only says where a key is
-        return False
-    return may_name_secret(name) or (may_name_secret(keys[-2]) and not is_plain_setting(name, text))
+    keys = _PROPERTY.findall(template)
+    return {str(one.properties.get(key, "")) for key in keys for one in loaded.environment.spec.clusters}
 
 
 def _is_reference(path: Path, leaves: Mapping[Path, object]) -> bool:
@@ -279,22 +236,13 @@ def _leaves(value: object, path: Path) -> Iterator[tuple[Path, object]]:
         yield path, value
 
 
-def _commands(settings: object) -> Iterable[list[str]]:
-    """Return the arguments of each command in the configuration."""
-    commands: dict[Path, list[str]] = {}
-    for path, value in _leaves(settings, ()):
-        if path[-2] in COMMAND_KEYS and isinstance(path[-1], int):
-            commands.setdefault(path[:-1], []).append(str(value))
-    return commands.values()
-
-
 def _with_pieces(secret: str) -> list[str]:
     """Return a secret and, if it may be a password, its pieces between URL delimiters.
 
     If the secret is put in a URL unescaped, a client may quote such a piece as a host or path.
     """
     is_password = "://" not in secret and "\n" not in secret and "{{" not in secret
-    return [secret, *URL_DELIMITER.split(secret)] if is_password else [secret]
+    return [secret, *_URL_DELIMITER.split(secret)] if is_password else [secret]
 
 
 def _encode(value: str) -> bytes:

@@ -67,6 +67,12 @@ def without_secrets(
     return MASK if secret and isinstance(value, (int, float)) and not isinstance(value, bool) else value
 
 
+def fields_of(path: Path) -> list[str]:
+    """Return the field names in a forge.yaml path below its section, without the name of a stack."""
+    below = path[3:] if path[:2] == ("spec", "stacks") else path[2:]
+    return [step for step in below if isinstance(step, str)]
+
+
 def without_userinfo(text: str) -> str:
     """Mask the user and password of URLs, preserving their length."""
     return _USERINFO.sub(lambda m: "*" * len(m[0]), text)
@@ -102,7 +108,7 @@ def _is_secret(key: str, path: Path, hides: Secrecy, *, is_secret_step: bool) ->
         return False
     # Forge's own `secrets` fields hold names. A stack may be called `secrets` too, and in a chart's values or
     # a cluster's properties that key usually holds the secrets themselves.
-    fields = path[3:] if path[:2] == ("spec", "stacks") else path[2:]
+    fields = fields_of(path)
     if path[0] != "spec" or not FREE_FORM.isdisjoint(fields):
         return secrecy_of(key) >= hides
     # Forge's own fields, such as a capture's `key`, only look as if they might hold a secret.

@@ -78,7 +78,7 @@ class Invocation(Frozen):
             env=env,
             stdin=stdin.encode(),
             contexts=contexts,
-            secrets=(*self.env.values(), self.stdin, *secrets),
+            secrets=secrets,
             hide_stdout=hide_stdout,
             progress=progress if node is None else lambda text: progress(f"{node.name}: {text}"),
             cancel=cancel,

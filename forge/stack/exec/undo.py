@@ -137,12 +137,17 @@ def is_lost(cluster: str, identity: str, context: ApplyContext) -> bool:
 
 def _run(undo: Undo, output: StepOutput, context: ApplyContext) -> None:
     context.progress(f"undoing {undo.step}")
-    invocation, secrets = undo.invocation, context.secrets()
+    invocation, withheld = undo.invocation, context.read_clusters()
+    if withheld:
+        context.progress(withheld)
+    progress = (lambda _: None) if withheld else context.progress
+    # The saved variables may hold secrets that the lab has since replaced, so all of them are masked.
+    secrets = (*invocation.env.values(), invocation.stdin, *context.secrets())
     if context.tools.find(undo.argv[0]) is None and invocation.nodes is None:
         raise _failed(undo.step, f"the command {undo.argv[0]!r} is missing", output, context)
     for node in invocation.places(context.lab):
         result = invocation.run(
-            undo.argv, node, context.lab, context.cancel, progress=context.progress, secrets=secrets
+            undo.argv, node, context.lab, context.cancel, progress=progress, secrets=secrets
         )
         if result.exit_code:
             why = f"{undo.argv[0]} exited with code {result.exit_code}{f' on {node.name}' if node else ''}"

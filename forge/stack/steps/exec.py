@@ -30,6 +30,7 @@ from forge.spec.fields import (
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.redaction.logs import LogRedactor
+from forge.spec.redaction.origins import KnownValues
 from forge.spec.redaction.values import MASK
 from forge.spec.source import Source
 from forge.spec.step_checks import dotted_key, undeclared_secrets
@@ -184,7 +185,13 @@ class ExecStep(RunnableStep):
         """Run the command once, and return the value to capture, if any."""
         for path in self.writes:
             task.files.make_parent(path)
-        secrets = task.context.secrets()
+        if withheld := task.context.read_clusters():
+            task.context.progress(withheld)
+        rendered = KnownValues()
+        rendered.add_entry("", invocation.stdin.encode(errors="replace"))
+        for variable, text in invocation.env.items():
+            rendered.add_credentials(variable, text)
+        secrets = {*task.context.secrets(), *rendered.texts()}
         # A command may repeat a secret value on stderr, so a step that captures one shows no progress lines.
         result = invocation.run(
             self._argv(self.command, task.files),
@@ -193,7 +200,7 @@ class ExecStep(RunnableStep):
             task.deadline,
             secrets=secrets,
             hide_stdout=self.secret,
-            progress=(lambda _: None) if self.secret else task.context.progress,
+            progress=(lambda _: None) if self.secret or withheld else task.context.progress,
         )
         if result.exit_code:
             hidden = LogRedactor([result.output[:_MAX_CAPTURE].strip()] if self.secret else [])
@@ -207,7 +214,9 @@ class ExecStep(RunnableStep):
             return ""
         value = _captured_text(result.output, task.name)
         shown = LogRedactor([text.encode() for text in secrets]).text(value, patterns=False)
-        task.context.progress(f"{self.capture} = {MASK if self.secret else shown.splitlines()[0]}")
+        task.context.progress(
+            f"{self.capture} = {MASK if self.secret or withheld else shown.splitlines()[0]}"
+        )
         return value
 
     def _needed_at(self, sources: StepSources, value: str) -> Sequence[NodeAccess | None]:

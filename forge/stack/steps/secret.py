@@ -53,6 +53,9 @@ class SecretStep(DataStep):
         yield from (File(path, ("files", key)) for key, path in self.files.items())
         yield from map(GeneratedSecret.named, self.secrets.values())
 
+    def files_of_secrets(self) -> Iterable[tuple[str, str]]:
+        return self.files.items()
+
     def content(self, sources: StepSources, copied: Object) -> Object:
         read_secret = sources.lab.material.read_secret
         data = {key: with_secret_values(value, read_secret) for key, value in self.data.items()}

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from forge.app.adapters import Adapters
-from forge.app.secrets import add_cluster_secrets, add_service_values, all_secrets, local_secrets
+from forge.app.secrets import add_cluster_secrets, add_service_values, all_secrets, lab_secrets
 from forge.errors import ForgeError
 from forge.plan.values import Owner
 from forge.spec.redaction.origins import KnownValues
@@ -26,7 +26,11 @@ def secrets_in(kind, content):
 
 
 @pytest.mark.parametrize(
-    ("entry", "is_secret"), [("tls.key", True), ("token", True), ("tls.crt", False), ("namespace", False)]
+    ("entry", "is_secret"),
+    [
+        *((key, True) for key in ("tls.key", "token", "tls.crt", "passport", "ghost", "password_user")),
+        *((key, False) for key in ("namespace", "host", "PGPORT", "username", "POSTGRES_DB", "db-name")),
+    ],
 )
 def test_which_entries_of_a_secret_are_secret(entry, is_secret):
     secret = {"data": {entry: base64.b64encode(b"canary").decode()}}
@@ -65,7 +69,9 @@ def test_a_password_that_a_pod_takes_from_a_config_map_is_secret(given, secrets)
 
 
 def test_the_values_in_a_charts_files_count_like_those_in_the_step(tmp_path):
-    (tmp_path / "east.yaml").write_text("db: {password: walnut, host: hazel}")
+    (tmp_path / "east.yaml").write_text(
+        "db: {password: !unsafe walnut, host: hazel, at: !!timestamp 2024-01-01}"
+    )
     (tmp_path / "broken.yaml").write_text("{")
     (tmp_path / "token").write_text("pecan\n")
     files = "valuesFiles: ['{{ cluster.name }}.yaml', broken.yaml, later.yaml], setFile: {api.token: token}"
@@ -75,7 +81,7 @@ def test_the_values_in_a_charts_files_count_like_those_in_the_step(tmp_path):
         f"  stacks: {{s: {{steps: [{{type: helm, release: r, chart: c, {files}}}]}}}}\n"
     )
     with closing(Adapters(fake.lab, "embedded", Owner("", ""))) as adapters:
-        assert local_secrets(fake.lab.load(), None, adapters).secret == {b"walnut", b"pecan"}
+        assert lab_secrets(fake.lab, fake.lab.load(), None, adapters).secret == {b"walnut", b"pecan"}
 
 
 def test_a_generated_secret_may_be_missing_but_not_unreadable(tmp_path, monkeypatch):
@@ -84,12 +90,12 @@ def test_a_generated_secret_may_be_missing_but_not_unreadable(tmp_path, monkeypa
     loaded = fake.lab.load()
     monkeypatch.setattr(Adapters, "material", FakeMaterial(Shelf()))
     with closing(Adapters(fake.lab, "embedded", Owner("", ""))) as adapters:
-        assert not local_secrets(loaded, None, adapters).secret
+        assert not lab_secrets(fake.lab, loaded, None, adapters).secret
         value = tmp_path / secret_path("key")
         value.parent.mkdir(parents=True)
         value.touch()
         with pytest.raises(ForgeError, match="secret key"):
-            local_secrets(loaded, None, adapters)
+            lab_secrets(fake.lab, loaded, None, adapters)
 
 
 def test_a_clusters_secrets_are_skipped_only_on_request_and_if_it_is_unreachable(tmp_path, monkeypatch):

@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from forge.app.lab import LabOptions, find
+from forge.app.secrets import all_secrets
 from forge.render.problems import problems_text
 from forge.spec.compose.keys import IGNORED, NOT_APPLIED, SUPPORTED, key_paths
 from forge.spec.problems import ConfigErrors
@@ -199,6 +200,17 @@ def test_differences_are_warned_of(make):
 def test_two_projects_cannot_have_one_service(make):
     lab = make({"a/compose.yaml": ONE, "b/compose.yaml": ONE}, "include: [a/compose.yaml, b/compose.yaml]")
     assert "both have services.a" in errors(lab)[0].message
+
+
+def test_a_secret_from_a_file_or_a_variable_is_masked(make, tmp_path):
+    (tmp_path / "outside.txt").write_text("hazel\n")
+    sources = "{a: {file: a.txt}, b: {file: ../outside.txt}, c: {environment: WORD}}"
+    text = (
+        f"{ONE}    secrets: [a, b, c]\n    configs: [d]\nsecrets: {sources}\nconfigs: {{d: {{file: d.txt}}}}"
+    )
+    lab = make({"compose.yaml": text, "a.txt": "walnut\n", "d.txt": "cedar", ".env": "WORD=pecan"})
+    redactor = all_secrets(lab).redactor(only_secret=True)
+    assert redactor.text("walnut hazel pecan cedar") == "*** *** *** cedar"
 
 
 def test_values_of_variables_are_masked(make):

@@ -72,4 +72,7 @@ def test_an_error_shows_references_and_an_inputs_name():
 @pytest.mark.parametrize(("mark", "is_private"), [("", True), (", secret: false", False)])
 def test_a_capture_of_a_private_input_stays_out_of_the_state(mark, is_private):
     text = lab('{word: "${env:WORD}"}') + f"  inputs: [{{name: WORD{mark}}}]\n"
-    assert known_values(load_text(text, environ={"WORD": "walnut"})).has_secret("a walnut") == is_private
+    assert (
+        known_values(load_text(text, environ={"WORD": "walnut"})).redactor().holds_secret("a walnut")
+        == is_private
+    )

@@ -1,4 +1,4 @@
-"""Which values of an env file are masked."""
+"""Which values join the set of secrets."""
 
 import pytest
 
@@ -17,10 +17,10 @@ from tests.forge.spec.reading import HEAD, load_text
         ({"PORT": "hunter22"}, "***"),
     ],
 )
-def test_only_a_port_number_is_shown(variables, shown):
+def test_of_the_inputs_only_a_port_number_is_shown(variables, shown):
     known = KnownValues()
     for name, value in variables.items():
-        known.add(name, value)
+        known.add_input(name, value)
     assert known.redactor().text(f"on localhost:{value}") == f"on localhost:{shown}"
 
 
@@ -30,24 +30,21 @@ def test_only_a_port_number_is_shown(variables, shown):
         ("env: {DB_PASSWORD: %s}", "walnut", "secret"),
         ("env: {DB_PASSWORD: %s}", "/data/walnut", "secret"),
         ("env: {URL: 'redis://:%s@cache'}", "walnut", "secret"),
-        ("env: {PASSWORD_FILE: %s}", "walnut", "doubtful"),
-        ("env: {DOOR: %s}", "walnut-7", "doubtful"),
-        ("env: {LOG_LEVEL: %s}", "two words", "doubtful"),
-        ("env: {LOG_LEVEL: %s}", "verbose", "shown"),
-        ("env: {STORE: %s}", "/data/rows", "shown"),
+        ("env: {PASSWORD_FILE: %s}", "walnut", "shown"),
+        ("env: {DOOR: %s}", "walnut-7", "shown"),
+        ("env: {DOOR: %s}", "k3J9x0QpL7vT2", "secret"),
+        ("env: {DB_PASSWORD: %s}", "postgres", "shown"),
+        ("env: {DB_PASSWORD: '%s'}", "null", "shown"),
         ("env: {DOOR: %s}", "store", "shown"),
-        ("env: {DOOR: %s}, args: [--door=walnut-7]", "walnut-7", "shown"),
-        ("env: {DOOR: %s}, args: [--seed=walnut-7]", "walnut-7", "doubtful"),
         ("env: {DB_PASSWORD: %s}, args: [--door=walnut]", "walnut", "secret"),
         ("args: [--token, %s]", "walnut", "secret"),
         ("args: [sh, -c, 'exec store --requirepass %s --port 1']", "walnut", "secret"),
-        ("args: [psql, --no-password, %s]", "walnut", "doubtful"),
-        ("args: [mysql, -p%s]", "k3J9x0QpL7vT2", "doubtful"),
-        ("args: [curl, -u, 'admin:%s']", "k3J9x0QpL7vT2", "doubtful"),
+        ("args: [psql, --no-password, %s]", "walnut", "shown"),
+        ("args: [mysql, -p%s]", "k3J9x0QpL7vT2", "secret"),
+        ("args: [curl, -u, 'admin:%s']", "k3J9x0QpL7vT2", "secret"),
         ("args: [--id=%s]", "postgres16", "shown"),
-        ("env: {ON_FAILURE: %s}", "error", "shown"),
         ("env: {MAX_CLIENTS: %s}", "10000", "shown"),
-        ("env: {SEED: %s}", "walnut", "doubtful"),
+        ("env: {SEED: %s}", "walnut", "shown"),
         ("env: {URL: 'postgres://%s@db/shop'}", "walnut", "shown"),
         ("args: [%s]", "walnut", "shown"),
         ("args: ['%s']", "{{ services.store.address }}", "shown"),
@@ -56,11 +53,8 @@ def test_only_a_port_number_is_shown(variables, shown):
 def test_how_secret_a_value_of_the_file_is(field, value, kind):
     service = f"{{name: store, image: box, network: environment, volumes: ['rows:/data'], {field % value}}}"
     known = known_values(load_text(f"{HEAD}  volumes: [{{name: rows}}]\n  services: [{service}]\n"))
-    assert (value in known.texts(), value in known.texts(only_secret=True)) == (
-        kind != "shown",
-        kind == "secret",
-    )
-    assert known.has_secret(f"got {value}") == (kind == "secret")
+    assert (value in known.texts(only_secret=True)) == (kind == "secret")
+    assert known.redactor().holds_secret(f"got {value}") == (kind == "secret")
 
 
 def test_a_clusters_property_is_secret_if_a_secret_is_made_of_it():
@@ -79,3 +73,36 @@ def test_a_flags_value_is_no_secret_if_it_says_where_the_secret_is(value, is_sec
     known = KnownValues()
     known.add_command(["serve", "--token", value])
     assert (value in known.texts()) is is_secret
+
+
+CERTIFICATE = "-----BEGIN CERTIFICATE-----\nTUlJQ2VydGlmaWNhdGU\n-----END CERTIFICATE-----\n"
+
+
+@pytest.mark.parametrize(
+    ("value", "line"),
+    [
+        ("postgres", "postgres"),
+        ("route:\n  receiver: walnut\n", "route:"),
+        ("[default]\nword = walnut\n", "[default]"),
+        (f"{CERTIFICATE}walnut\n", "TUlJQ2VydGlmaWNhdGU"),
+    ],
+)
+def test_a_public_part_of_a_secret_joins_only_if_it_is_marked(value, line):
+    found, marked = KnownValues(), KnownValues()
+    found.add_entry("file", value.encode())
+    marked.add_marked(value.encode())
+    assert (found.redactor().text(line), marked.redactor().text(line)) == (line, "***")
+    assert "walnut" not in found.redactor().text(value)
+
+
+@pytest.mark.parametrize(
+    ("value", "in_logs", "in_own_errors"),
+    [("walnut", "***", "walnut"), ("postgres", "***", "postgres"), ("store", "store", "store")],
+)
+def test_an_input_without_a_mark_is_masked_except_in_forges_own_sentences(value, in_logs, in_own_errors):
+    service = "{name: store, image: box, env: {A: '${env:A}'}}"
+    known = known_values(
+        load_text(f"{HEAD}  inputs: [{{name: A}}]\n  services: [{service}]\n", environ={"A": value})
+    )
+    assert known.redactor().text(value) == in_logs
+    assert known.redactor(only_secret=True).text(value) == in_own_errors

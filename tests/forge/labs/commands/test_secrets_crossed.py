@@ -1,0 +1,267 @@
+"""Every way by which a secret enters a lab, crossed with every output. Errors stay whole meanwhile.
+
+A command step, a service and a pod each print all the canaries, as they are and encoded, and then the errors
+of real programs. The lab runs once, and the tests read what it has left.
+"""
+
+import base64
+import json
+import os
+import random
+import shutil
+import sqlite3
+import string
+import subprocess
+from urllib.parse import quote
+
+import pytest
+
+from forge.api import open_lab
+from tests.forge.kit import leaking_program
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.kit.eventually import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("kubectl")]
+
+LAB = """
+apiVersion: forge.praxis.dev/v1alpha1
+kind: Environment
+metadata: {name: crossed}
+spec:
+  runtime: {provider: embedded}
+  inputs: [{name: HOOK, secret: true, default: ""}]
+  secrets: [{name: own}]
+  images: [{name: app, process: []}]
+  clusters: [{name: east, stacks: [app]}]
+  stacks:
+    app:
+      steps:
+        - {type: manifest, path: objects.yaml}
+        - {type: secret, name: files, files: {word: word.txt}}
+        - {type: patch, resource: secret/patched, patch: {stringData: {word: overwritten}}}
+        - {type: exec, command: [sh, operator.sh]}
+        - {type: exec, command: [cat, captured.txt], capture: word, secret: true}
+        - {type: helm, release: r, chart: r/c, version: "1", valuesFiles: [values.yaml], when: "{{ captures.east.word }} == never"}
+        - {type: configmap, name: settings, data: {hook: "${env:HOOK}"}}
+        - {type: wait, resource: pod/web, condition: Ready, timeout: 60s}
+        - {type: exec, command: [sh, -c, "cat printed.txt; exit STATUS"]}
+  services:
+    - name: api
+      command: [sh, -c, "cat printed.txt; exec sleep 600", --token, <flag>, -p<word>]
+      envFile: app.env
+      env: {HOOK: "${env:HOOK}", STRIPE_SK: <variable>}
+"""
+FAILING_JOB = '    - {name: job, job: true, command: [sh, -c, "cat printed.txt; exit 1"], dependsOn: [api]}\n'
+OBJECTS = """
+{apiVersion: v1, kind: Secret, metadata: {name: patched}, stringData: {word: <patched>}}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: db}
+stringData: {word: <manifest>, host: localhost, port: "5432", user: app_rw, database: orders, password: postgres}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: alerts.example.org}
+spec:
+  group: example.org
+  scope: Namespaced
+  names: {plural: alerts, kind: Alert}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: web}
+spec:
+  containers:
+    - name: web
+      image: app
+      command: [sh, -c, "cat FOLDER/printed.txt; exec sleep 600", --requirepass, <pod_flag>]
+      env: [{name: DB_PASSWORD, value: <pod>}]
+"""
+FILES = {
+    "forge.yaml": LAB,
+    "objects.yaml": OBJECTS,
+    "operator.sh": "kubectl create secret generic made --from-literal=word=<operator>\nkubectl apply -f alert.json",
+    "word.txt": "<files>",
+    "captured.txt": "<capture>",
+    "values.yaml": "auth: {password: !unsafe <values>}\nhttpHeaderValue1: <value>\n",
+    "app.env": "API_KEY=<env_file>\nAPP_ENV=local\nCACHE_DRIVER=file\nSESSION_DRIVER=database\nREDIS_PASSWORD=null\n",
+    ".forge/secrets/own/value": "<generated>",
+}
+ONLY_IN_CLUSTER = ("manifest", "operator", "pod", "pod_flag")
+BY_ORIGIN_OR_NAME = ("input", "generated", "capture", "files", "patched", "values", "env_file", "flag")
+BY_SHAPE = ("word", "variable", "value")
+TREES = (
+    "walnut",
+    "hazel",
+    "cedar",
+    "maple",
+    "birch",
+    "rowan",
+    "alder",
+    "aspen",
+    "larch",
+    "olive",
+    "pecan",
+    "teak",
+)
+
+
+def canaries_of(kind):
+    chance = random.Random(0)
+    places = (*ONLY_IN_CLUSTER, *BY_ORIGIN_OR_NAME, *BY_SHAPE)
+    canaries = {
+        place: "".join(chance.choices(string.ascii_letters + string.digits, k=16)) for place in places
+    }
+    if kind == "readable":
+        canaries |= {place: f"{tree}-forest" for place, tree in zip(places, TREES, strict=False)}
+    return canaries
+
+
+def real_errors():
+    """Return error lines that have the words of an ordinary env file and of a connection Secret."""
+    commands = (
+        ["cat", "/usr/local/app/database/schema.sql"],
+        ["ls", "/var/lib/postgresql/orders", "/dev/null/x"],
+    )
+    runs = (
+        subprocess.run(argv, capture_output=True, text=True, env={"LC_ALL": "C"}, check=False)
+        for argv in commands
+    )
+    lines = [line for run in runs for line in run.stderr.splitlines()]
+    with pytest.raises(sqlite3.OperationalError) as sqlite:
+        sqlite3.connect("/nowhere/app.db")
+    psql = 'psql: error: connection to server at "localhost", port 5432 failed: FATAL:  role "app_rw" does not exist'
+    return [*lines, str(sqlite.value), psql]
+
+
+def write_lab(folder, canaries):
+    for name, template in FILES.items():
+        text = template.replace("FOLDER", str(folder)).replace("STATUS", "0")
+        for place, canary in canaries.items():
+            text = text.replace(f"<{place}>", canary)
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    forms = []
+    for canary in canaries.values():
+        forms.append(
+            f"{canary} {base64.b64encode(b'a:' + canary.encode()).decode()} {quote(canary).encode().hex()}"
+        )
+    lines = [" | ".join(forms[start : start + 2]) for start in range(0, len(forms), 2)]
+    (folder / "printed.txt").write_text("\n".join([*lines, *real_errors(), ""]))
+    quoted = {"message": " ".join(canaries.values())}
+    alert = {"apiVersion": "example.org/v1", "kind": "Alert", "metadata": {"name": "a"}}
+    (folder / "alert.json").write_text(json.dumps(alert | {"spec": quoted, "status": quoted}))
+
+
+def read_folder(folder):
+    return "\n".join(path.read_text() for path in sorted(folder.rglob("*")) if path.is_file())
+
+
+def through_the_api(forge, name):
+    with pytest.MonkeyPatch.context() as patch:
+        for variable, value in forge.env.items():
+            patch.setenv(variable, value)
+        with open_lab(forge.folder / "forge.yaml") as lab:
+            page = eventually(
+                lambda: lab.monitor().merged_log().text, lambda text: "web" in text or "cannot mask" in text
+            )
+            lab.save_report(forge.folder / name)
+    return {f"page {name}": page, f"report {name}": read_folder(forge.folder / name)}
+
+
+@pytest.fixture(scope="module", params=["random", "readable"])
+def crossed(request, tmp_path_factory):
+    """The canaries by their way in, and the text of each way out."""
+    root, canaries = tmp_path_factory.mktemp("crossed"), canaries_of(request.param)
+    forge = ForkedForge(root / "lab", {"XDG_STATE_HOME": str(root / "xdg"), "HOOK": canaries["input"]})
+    write_lab(forge.folder, canaries)
+    # The helm step is skipped during the run, so its program only has to exist.
+    (root / "helm").symlink_to(shutil.which("false"))
+    forge.env["PATH"] = f"{root}{os.pathsep}{os.environ['PATH']}"
+    outputs = {}
+
+    def run(name, *arguments, check=0):
+        done = forge(*arguments, check=check)
+        outputs[name] = done.stdout + done.stderr
+
+    def export(name):
+        forge("export", "logs", name)
+        outputs[f"bundle {name}"] = read_folder(forge.folder / name)
+
+    def edit(old, new):
+        (forge.folder / "forge.yaml").write_text((forge.folder / "forge.yaml").read_text().replace(old, new))
+
+    try:
+        # The service comes later, so that the cluster has its Secrets by then.
+        edit("      envFile", "      autoStart: false\n      envFile")
+        run("progress", "up", "--verbose")
+        edit("      autoStart: false\n", "")
+        forge("up")
+        run("config", "config", "show", "--resolved")
+        export("running")
+        outputs |= through_the_api(forge, "set")
+
+        del forge.env["HOOK"]
+        export("unset")
+        run("plan unset", "plan", "--diff")
+        outputs |= through_the_api(forge, "unset-report")
+        forge.env["HOOK"] = canaries["input"]
+
+        edit("exit 0", "exit 1")
+        run("command's error", "up", check=None)
+        outputs["saved error"] = (forge.folder / ".forge/logs/up.failed.log").read_text()
+        edit("{hook:", f"{{all: {' '.join(canaries.values())}, hook:")
+        run("plan", "plan", "--diff", "--output", "json")
+        edit(f"all: {' '.join(canaries.values())}, ", "")
+        edit("  services:\n", f"  services:\n{FAILING_JOB}")
+        run("job's error", "up", check=None)
+        forge("stop")
+        export("stopped")
+        # Nothing tells a service's log of a stopped cluster's Secrets, which the service was never given.
+        shutil.rmtree(forge.folder / "stopped/services", ignore_errors=True)
+        outputs["bundle stopped, without services"] = read_folder(forge.folder / "stopped")
+        outputs["state"] = "".join(path.read_text() for path in forge.folder.glob(".forge/state*"))
+        yield canaries, outputs
+    finally:
+        forge("down", "-v")
+
+
+def test_no_secret_reaches_an_output(crossed):
+    canaries, outputs = crossed
+    leaks = {}
+    for output, text in outputs.items():
+        views = "\n".join(leaking_program.decodings(text))
+        excused = ONLY_IN_CLUSTER if output == "bundle stopped" else ()
+        leaks[output] = [
+            place for place, canary in canaries.items() if canary in views and place not in excused
+        ]
+    assert {output: places for output, places in leaks.items() if places} == {}
+
+
+def test_the_errors_of_real_programs_stay_whole(crossed):
+    _, outputs = crossed
+    quoting = (
+        "progress",
+        "command's error",
+        "job's error",
+        "saved error",
+        "bundle running",
+        "bundle stopped",
+    )
+    damaged = {
+        output: [line for line in real_errors() if line not in outputs[output]]
+        for output in (*quoting, "page set", "report set")
+    }
+    assert {output: lines for output, lines in damaged.items() if lines} == {}
+
+
+def test_what_is_withheld_names_the_variable(crossed):
+    _, outputs = crossed
+    naming = {output for output, text in outputs.items() if "cannot mask the value that HOOK had" in text}
+    assert naming == {"bundle unset", "plan unset", "page unset-report", "report unset-report"}
