@@ -220,6 +220,8 @@ def up(
         reject_project_variable(lab)
     if request.only and command == UP:
         command = _PARTIAL_UP
+    if command in (UP, UP_SERVICES):
+        volumes_for_tests.await_cleanup(lab, listener.note, cancel)
     request = _for_command(lab, request, command)
     name = _lock_name(lab)
     is_whole = not request.only

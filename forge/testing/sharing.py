@@ -3,6 +3,8 @@
 Each lab has a folder beside Forge's host-wide locks:
 
     users    every process holds a shared lock on it; the last to leave removes a lab that tests started
+    alive    every process holds a shared lock on it, and its watchdog does not
+    watched  every watchdog holds a shared lock on it until it exits
     started  exists if tests started the lab; it has content if their shared volumes go too
     turn     locked by the one test that runs
     before   the faults that were active when that test began; any other is the test's to restore
@@ -53,6 +55,7 @@ class SharedLab:
     def __init__(self, lab: Lab, folder: Path, users: int, say: Say) -> None:
         self._lab, self._folder, self._users, self._say = lab, folder, users, say
         self._watchdog: subprocess.Popen[bytes] | None = None
+        self._alive: int | None = None
         self._has_turn = False
         self._is_ready = False
         self._faults_before_command: set[str] | None = None
@@ -78,13 +81,16 @@ class SharedLab:
             (folder / "started").unlink(missing_ok=True)
         fcntl.flock(users, fcntl.LOCK_SH)
         shared = cls(lab, folder, users, say)
-        with (folder / "log").open("ab") as log:
+        shared._alive = os.open(folder / "alive", os.O_RDWR | os.O_CREAT, 0o600)
+        fcntl.flock(shared._alive, fcntl.LOCK_SH)
+        with (folder / "log").open("ab") as log, (folder / "watched").open("ab") as watched:
+            fcntl.flock(watched, fcntl.LOCK_SH)
             shared._watchdog = subprocess.Popen(
                 [*_WATCHDOG, lab.config, lab.state_dir, lab.name or "", folder, str(users)],
                 stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,
-                pass_fds=(users,),
+                pass_fds=(users, watched.fileno()),
                 start_new_session=True,
             )
         return shared
@@ -207,6 +213,8 @@ class SharedLab:
     def _release(self) -> None:
         if self._watchdog is not None:
             self._watchdog.communicate(b"\n")
+        if self._alive is not None:
+            os.close(self._alive)
         os.close(self._users)
 
     def _faults(self) -> set[str]:

@@ -11,16 +11,27 @@ from dataclasses import replace
 from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import plan_context
 from forge.app.reconcile.prepare import PreparedPlan
+from forge.errors import Interrupted
 from forge.notes import WarningNote
+from forge.plan.interfaces.progress import Cancel
 from forge.plan.services.volumes import has_test_suffix, is_named_volume, volume_location
 from forge.plan.values import Key, Phase
 from forge.spec.lifetime import Lifetime
 from forge.state import kept_data
 from forge.state.model import State
-from forge.state.tested import is_used_by_tests, was_started_by_tests
+from forge.state.tested import is_being_cleaned_up, is_used_by_tests, was_started_by_tests
 
 OPENS_DATA = ("secret", "authority")
 """The resource kinds that stay with a kept volume, since a database there may need its generated password."""
+
+
+def await_cleanup(lab: LocatedLab, note: Callable[[str], None], cancel: Cancel) -> None:
+    """Wait for the cleanup after killed tests, which would undo this run. It needs the lab's lock."""
+    if is_being_cleaned_up(lab.state_dir):
+        note("waiting for the cleanup after tests that were killed")
+    while is_being_cleaned_up(lab.state_dir):
+        if cancel.wait(0.1):
+            raise Interrupted("FG0406", "the wait for the cleanup was stopped", signal_number=2)
 
 
 def marked(

@@ -3,6 +3,7 @@
 import secrets
 import signal
 import subprocess
+import sys
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -210,6 +211,23 @@ def test_an_aborted_run_is_cleaned_up(forge, lab, number, is_users):
         run.send_signal(number)
     eventually(lambda: watchdogs(lab), lambda left: not left)
     assert (lab.is_up, lab.fault.active()) == (is_users, ())
+
+
+def test_up_waits_for_the_cleanup_after_a_killed_run(forge, lab):
+    with hanging(forge) as run:
+        (watchdog,) = watchdogs(lab)
+        watchdog.suspend()
+        run.kill()
+    argv = [sys.executable, "-m", "forge", "up"]
+    with subprocess.Popen(
+        argv, cwd=forge.folder, env=environ(forge), stderr=subprocess.PIPE, text=True
+    ) as up:
+        try:
+            read_until(up.stderr, "waiting for the cleanup")
+        finally:
+            watchdog.resume()
+        up.communicate(timeout=forge.timeout_s)
+    assert (up.returncode, watchdogs(lab), lab.is_up) == (0, [], True)
 
 
 @pytest.mark.long
