@@ -21,6 +21,7 @@ from forge.app.systems import system_of
 from forge.errors import ForgeError, OperationFailed, UsageError
 from forge.host.ignored_folders import make_ignored_folder
 from forge.plan.faults.records import POD, FaultTarget, parse
+from forge.plan.interfaces.host import LINES_LOST
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.reports.status import ResourceStatus
@@ -267,7 +268,9 @@ def _collect_services(bundle: LogBundle, lab: LocatedLab, rows: Sequence[Resourc
             add_service_values(bundle.known, {row.key: row.desired})
         with bundle.part(path):
             lines = services.host.logs(instance, tail=tail)
-            bundle.files[path] = "\n".join(log_line(line, layout, plain) for line in lines)
+            text = bundle.files[path] = "\n".join(log_line(line, layout, plain) for line in lines)
+            if LINES_LOST in text:
+                bundle.problems.append(f"{path} lacks older lines, which log rotation has deleted")
 
 
 def _is_current(row: ResourceStatus) -> bool:

@@ -2,7 +2,7 @@
 
 A reader returns only complete lines and finishes each file before the next, so rotation neither drops nor
 repeats lines. A reader more than two rotations behind misses the deleted files, and sets `is_after_gap` on
-the next line.
+the next line. So does one that asks for more lines than rotation has left.
 """
 
 import math
@@ -118,7 +118,7 @@ class LogReader:
         self._file: BinaryIO | None = None
         self._number = 0
         self._rest = b""
-        self._has_skipped = False
+        self._has_skipped = min(_numbers(folder), default=1) > 1
         if tail is not None:
             self._seek_tail(tail)
 
@@ -185,6 +185,7 @@ class LogReader:
             self._number = number - 1
             if self._move([number]) and self._file is not None and ends >= left:
                 self._file.seek(_nth_last(data, left))
+                self._has_skipped = False
                 return
             left -= ends
 

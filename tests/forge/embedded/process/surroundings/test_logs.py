@@ -61,6 +61,17 @@ def test_lines_round_trip(tmp_path: Path, chunks: list[bytes], expected: list[st
     assert texts(tmp_path) == expected
 
 
+@pytest.mark.parametrize(
+    ("written", "tail", "is_marked"), [(999, None, True), (999, 900, True), (999, 5, False), (5, 900, False)]
+)
+def test_the_first_line_tells_if_rotation_has_deleted_wanted_ones(
+    tmp_path: Path, written: int, tail: int | None, is_marked: bool
+) -> None:
+    write(tmp_path, *[b"line\n"] * written, bounds=SMALL)
+    first, *others = (line.is_after_gap for line in follow.read(tmp_path, tail=tail))
+    assert (first, any(others)) == (is_marked, False)
+
+
 def test_streams_do_not_mix_their_unfinished_lines(tmp_path: Path) -> None:
     writer = logs.LogWriter(tmp_path, LogBounds())
     writer.write(1, logs.STDOUT, b"out-", NOW)
