@@ -9,6 +9,8 @@ from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
+import webencodings
+
 from forge.errors import OperationFailed
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.files import Files
@@ -212,7 +214,7 @@ def render_file(path: str, values: Scope, files: Files) -> bytes:
     """Render a template file. Raises TemplateFailed, or OperationFailed if it is unreadable."""
     data = files.read(path)
     try:
-        text = data.decode("utf-8-sig")
+        text = webencodings.decode(data, "utf-8", errors="strict")[0]
     except UnicodeDecodeError:
         raise TemplateFailed("FG0130", f"the template {path!r} is not UTF-8 text") from None
     try:

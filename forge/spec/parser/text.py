@@ -2,6 +2,8 @@
 
 import re
 
+import webencodings
+
 from forge.errors import Place
 from forge.spec.problems import ConfigErrors, Problem, Severity
 from forge.spec.redaction.excerpts import unparsed_excerpt
@@ -11,7 +13,6 @@ MAX_BYTES = 4 * 1024 * 1024
 
 _UNREADABLE = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u2028\u2029\ufeff\ud800-\udfff\ufffe\uffff]")
 _BREAK = re.compile(r"\r\n|\n|\r")
-_UTF16_BOMS = (b"\xff\xfe", b"\xfe\xff")
 
 
 def lines_of(text: str) -> tuple[str, ...]:
@@ -22,18 +23,16 @@ def lines_of(text: str) -> tuple[str, ...]:
 def decode(data: bytes, file: str) -> str:
     """The text of a configuration file, without a byte order mark.
 
-    Raises ConfigErrors when it is too large, not UTF-8, or holds characters YAML forbids.
+    Raises ConfigErrors when it is too large, neither UTF-8 nor marked as UTF-16, or holds
+    characters YAML forbids.
     """
     if len(data) > MAX_BYTES:
         raise _decode_error(
             Place(file), f"the file is larger than {MAX_BYTES // 1024**2} MiB", "split the environment"
         )
-    if data.startswith(_UTF16_BOMS):
-        raise _decode_error(Place(file), "the file is UTF-16", "save it as UTF-8")
-    text, bad_byte = _utf8(data)
-    if bad_byte is not None:
-        before = data[:bad_byte].decode("utf-8")
-        raise _decode_error(_end_of(before, file), "a byte here is not UTF-8", "save the file as UTF-8")
+    text, is_whole = _text(data)
+    if not is_whole:
+        raise _decode_error(_end_of(text, file), "a byte here is not UTF-8", "save the file as UTF-8")
     found = _UNREADABLE.search(text)
     if found:
         place = _end_of(text[: found.start()], file)
@@ -44,15 +43,15 @@ def decode(data: bytes, file: str) -> str:
     return text
 
 
-def _utf8(data: bytes) -> tuple[str, int | None]:
-    """Return the decoded text and None, or an empty string and the offset of an invalid byte.
+def _text(data: bytes) -> tuple[str, bool]:
+    """Return the text up to the first invalid byte, and whether that is all of it.
 
     The UnicodeDecodeError is dropped, because it holds the whole file.
     """
     try:
-        return data.decode("utf-8").removeprefix("\ufeff"), None
+        return webencodings.decode(data, "utf-8", errors="strict")[0], True
     except UnicodeDecodeError as error:
-        return "", error.start
+        return error.object[: error.start].decode(error.encoding, "replace"), False
 
 
 def _end_of(before: str, file: str) -> Place:

@@ -12,7 +12,7 @@ from forge.spec.problems import ConfigErrors
     ("data", "place", "message"),
     [
         pytest.param(b"a" * (MAX_BYTES + 1), "f", "the file is larger than 4 MiB", id="too large"),
-        pytest.param("a: 1\n".encode("utf-16"), "f", "the file is UTF-16", id="UTF-16"),
+        pytest.param("a: 1\nb".encode("utf-16")[:-1], "f:2:1", "a byte here is not UTF-8", id="cut UTF-16"),
         pytest.param(b"a: 1\nb: \xff\n", "f:2:4", "a byte here is not UTF-8", id="a byte of another encoding"),
         pytest.param(b"a: 1\r\nb: \x00", "f:2:4", "an invisible character (U+0000) is not allowed in YAML", id="NUL"),
         pytest.param("ü: \x1b[31m".encode(), "f:1:4", "an invisible character (U+001B) is not allowed in YAML", id="an escape"),
@@ -28,8 +28,9 @@ def test_invalid_text_is_rejected(data: bytes, place: str, message: str) -> None
     assert problem.help
 
 
-def test_a_byte_order_mark_at_the_start_is_dropped() -> None:
-    assert decode("\ufeffa: ü\n".encode(), "f") == "a: ü\n"
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_a_byte_order_mark_at_the_start_names_the_encoding(encoding: str) -> None:
+    assert decode("\ufeffa: ü\n".encode(encoding), "f") == "a: ü\n"
 
 
 def test_the_largest_file_is_read() -> None:
