@@ -81,6 +81,9 @@ class ManifestFilesStep(ApplyStep):
             if patch.path:
                 yield File(patch.path, ("patches", index, "path"))
 
+    def yaml_files(self) -> Iterable[str]:
+        return (patch.path for patch in self.patches if patch.path)
+
     def programs(self) -> Iterable[str]:
         return ["kubectl"] if self.images or self.patches else []
 

@@ -10,7 +10,7 @@ from forge.plan.values import Key
 from forge.spec.model import Environment
 from forge.spec.stacks import ForEachStep, Step
 from forge.stack.expand import RenderedStep, expand_step
-from forge.stack.manifests import read
+from forge.stack.manifests import check_syntax, read
 from forge.stack.order.flatten import flatten
 from forge.stack.template import Scope, TemplateFailed, scope
 
@@ -18,9 +18,9 @@ from forge.stack.template import Scope, TemplateFailed, scope
 def lint_steps(spec: Environment, files: Files, among: Collection[Key] | None = None) -> Iterator[str]:
     """Check the local files of the steps in *among*, or of all steps, and yield warnings.
 
-    An invalid manifest raises OperationFailed FG0732, FG0734 or FG0748. It is only a warning if an earlier
-    step could still rewrite it. Files that are missing or need runtime values are checked when their step
-    runs.
+    An invalid manifest, values file or patch raises OperationFailed FG0732, FG0734 or FG0748. It is only a
+    warning if an earlier step could still rewrite it. Files that are missing or need runtime values are
+    checked when their step runs.
     """
     files, clusters = files.within(spec.spec.root), {cluster.name: cluster for cluster in spec.spec.clusters}
     rewritable = False
@@ -34,6 +34,8 @@ def lint_steps(spec: Environment, files: Files, among: Collection[Key] | None = 
             yield from rendered.step.warnings(files)
             try:
                 read(_manifest_files(rendered, files))
+                for name, data in _yaml_files(rendered, files):
+                    check_syntax(name, data)
             except OperationFailed as error:
                 if not rewritable:
                     raise
@@ -52,3 +54,9 @@ def _manifest_files(rendered: RenderedStep, files: Files) -> list[tuple[str, byt
         raise
     except OperationFailed:
         return []
+
+
+def _yaml_files(rendered: RenderedStep, files: Files) -> Iterator[tuple[str, bytes]]:
+    for path in rendered.step.yaml_files():
+        with suppress(OperationFailed):
+            yield path, files.read(path)

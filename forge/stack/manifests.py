@@ -6,6 +6,7 @@ Lists are expanded, and all problems are reported together. Schema validation is
 import json
 import posixpath
 import re
+from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Any
 
@@ -58,6 +59,22 @@ def read(files: Iterable[tuple[str, bytes]]) -> tuple[ManifestDocument, ...]:
         raise _invalid_manifest(problems)
     _reject_duplicates(found)
     return tuple(found)
+
+
+def check_syntax(name: str, data: bytes) -> None:
+    """Raise OperationFailed FG0734 if a file that only a tool reads, such as a values file, is not YAML."""
+    try:
+        deque(yaml.parse(data, yaml.CSafeLoader), 0)
+    except yaml.YAMLError as error:
+        problem = _yaml_problem(error, data.decode("utf-8", "replace"), name, 1)
+        raise OperationFailed(
+            "FG0734",
+            f"{name} cannot be read",
+            why=problem.text,
+            hint="fix the file, and run the command again",
+            place=problem.place,
+            changed=False,
+        ) from None
 
 
 def _invalid_manifest(problems: list[_Problem]) -> OperationFailed:

@@ -271,6 +271,10 @@ class StepType(BaseStep):
         """Return (key, path) for each `setFile` entry, and ("", path) for each of the `valuesFiles`."""
         return ()
 
+    def yaml_files(self) -> Iterable[str]:
+        """Return the paths of the YAML files that the step hands to a tool."""
+        return (path for key, path in self.files_of_values() if not key)
+
     def files_of_secrets(self) -> Iterable[tuple[str, str]]:
         """Return (key, path) for each file that becomes an entry of a Secret."""
         return ()

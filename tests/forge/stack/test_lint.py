@@ -13,11 +13,19 @@ def lab(tmp_path):
     lab = StepLab(tmp_path, None)
     lab.write("east/bad.yaml", "a: {b")
     lab.write("../charts/app/Chart.yaml", "name: app")
+    lab.write("tab.yaml", "a:\n\tb: 1\n")
+    lab.write("tagged.yaml", "a: !unsafe b\n")
     return lab
 
 
 @pytest.mark.parametrize(
-    "step", ["manifest, path: '{{ cluster.name }}'", "template-manifest, path: east/bad.yaml"]
+    "step",
+    [
+        "manifest, path: '{{ cluster.name }}'",
+        "template-manifest, path: east/bad.yaml",
+        "helm, release: r, chart: repo/app, version: '1', valuesFiles: [tab.yaml]",
+        "manifest, path: later.yaml, patches: [{path: tab.yaml}]",
+    ],
 )
 def test_an_invalid_manifest_fails(lab, step):
     with pytest.raises(OperationFailed, match="FG0734"):
@@ -29,7 +37,12 @@ def test_an_invalid_manifest_fails(lab, step):
     [
         (["{type: exec, command: [generate]}", "{type: manifest, path: east}"], "east/bad.yaml"),
         (["{type: helm, release: r, chart: charts/app, version: '1'}"], "chart: ../charts/app"),
-        (["{type: helm, release: r, chart: repo/app, version: '1'}"], None),
+        (
+            [
+                "{type: helm, release: r, chart: repo/app, version: '1', valuesFiles: [tagged.yaml, later.yaml]}"
+            ],
+            None,
+        ),
         (["{type: manifest, path: east, when: a == b}", "{type: manifest, path: later.yaml}"], None),
     ],
 )
