@@ -48,7 +48,7 @@ class Masker:
 
     def blank(self) -> KnownValues:
         """Return a set to fill for `learn` outside the lock, so that a slow cluster blocks no masking."""
-        return KnownValues(public=self._known.public)
+        return KnownValues(public=self._known.public, names=self._known.names.copy())
 
     def learn(self, values: KnownValues) -> None:
         with self.learning() as known:

@@ -125,12 +125,8 @@ def all_secrets(lab: LocatedLab, *, skip_unreachable: bool = False) -> KnownValu
     return known
 
 
-def add_running_clusters(known: KnownValues, state: State, adapters: LabAdapters) -> dict[str, ForgeError]:
-    """Add the Secrets of the clusters that have been up and are not stopped, as far as RBAC allows.
-
-    Return the error of each cluster whose Secrets cannot be read for another reason.
-    """
-    unread = {}
+def add_running_clusters(known: KnownValues, state: State, adapters: LabAdapters) -> None:
+    """Add the Secrets of the clusters that have been up and are not stopped, as far as RBAC allows."""
     used = {key.cluster for key in state.resources}
     for key, record in state.resources.items():
         is_up = record.phase is RecordPhase.CREATED
@@ -139,8 +135,8 @@ def add_running_clusters(known: KnownValues, state: State, adapters: LabAdapters
                 _add_permitted(known, state, adapters, key.name)
             except ForgeError as error:
                 if is_up:  # otherwise this run is starting it
-                    unread[key.name] = error
-    return unread
+                    why = f"the Secrets of cluster {key.name} cannot be read: {error.why or error.what}"
+                    known.withheld[key.name] = f"the output is withheld, because {why}"
 
 
 def _add_permitted(known: KnownValues, state: State, adapters: LabAdapters, cluster: str) -> None:

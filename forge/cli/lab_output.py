@@ -40,6 +40,7 @@ class LabOutput:
         self._masker = Masker()
         self._key_lines: dict[str, PrivateKeyLines] = defaultdict(PrivateKeyLines)
         self._known_runs: set[tuple[str, str]] = set()
+        self._withheld: dict[str, str] = {}
         self._width = 0
 
     def __enter__(self) -> Self:
@@ -112,16 +113,23 @@ class LabOutput:
         It may have been given new secrets.
         """
         runs = {(line.service, line.run) for line in lines}
-        if runs <= self._known_runs:
+        if runs <= self._known_runs and not any(map(self._notice_for, lines)):
             return
         # forge.yaml may be invalid while the user edits it. The next log line then tries again.
         with suppress(ForgeError):
-            self._masker.learn(all_secrets(self._lab, skip_unreachable=True))
+            known = all_secrets(self._lab, skip_unreachable=True)
+            self._masker.learn(known)
+            self._withheld = known.withheld
             self._known_runs |= runs
+
+    def _notice_for(self, line: LogLine) -> str:
+        """Return what replaces a pod's line while its cluster's Secrets cannot be read, or ""."""
+        cluster, is_pod, _ = line.service.partition("/")
+        return self._withheld.get(cluster, "") if is_pod else ""
 
     def _print_line(self, line: LogLine) -> None:
         self._learn_secrets([line])
-        masked = replace(line, text=self._masker.log([line.text], keys=False))
+        masked = replace(line, text=self._masker.log([self._notice_for(line) or line.text], keys=False))
         with self._printing:
             self._width = max(self._width, len(line.service))
             # No line is printed until the secrets have been loaded once, because it could show one of them.

@@ -43,13 +43,14 @@ def since_fault(
             # The sort keeps the lines of each pod's stack traces together.
             lines[name] = sorted(LabLogs(lab, pods).stored(), key=attrgetter("service"))
         masker = Masker()
-        masker.learn(all_secrets(lab, skip_unreachable=True))
+        known = all_secrets(lab, skip_unreachable=True)
+        masker.learn(known)
     # The log lines only explain a finding, which is still right without them.
     except ForgeError:
         return {}
     logs = {}
     for name, own in lines.items():
-        if not own:
+        if not own or ("/" in name and name.partition("/")[0] in known.withheld):
             continue
         ordered = sorted(own, key=lambda line: line.at >= restored_at)
         masked = masker.log(line.text for line in ordered).split("\n")

@@ -5,7 +5,7 @@ that they may contain cannot be read.
 """
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -188,14 +188,15 @@ def _collect(lab: LocatedLab, tail: int) -> LogBundle:
                 with bundle.part(f"the custom resources of cluster {cluster}"):
                     _collect_custom_resources(bundle, adapters, state, cluster)
     if found is not None:
-        rows = tuple(_without_reasons(row) if row.key.cluster in unread else row for row in found.rows)
+        rows = tuple(_without_reasons(row, unread) for row in found.rows)
         bundle.files["status.json"] = status_json(replace(found, rows=rows))
     return bundle
 
 
-def _without_reasons(row: ResourceStatus) -> ResourceStatus:
-    """Return a step's status without the messages of its objects, which may quote an unknown secret."""
-    return replace(row, health_detail="", remarks=())
+def _without_reasons(row: ResourceStatus, clusters: Collection[str]) -> ResourceStatus:
+    """Return a status without the messages of those clusters' objects, which may quote an unknown secret."""
+    cluster = row.key.name if row.key.kind == "cluster" else row.key.cluster
+    return replace(row, health_detail="", remarks=()) if cluster in clusters else row
 
 
 def _collect_cluster(bundle: LogBundle, adapters: Adapters, state: State, cluster: str, tail: int) -> None:

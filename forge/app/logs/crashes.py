@@ -78,10 +78,11 @@ def watch_service_crashes(lab: LocatedLab, report: Callable[[Crash], None], canc
 
 def _pod_log(lab: LocatedLab, kube: Kube, container: PodContainer) -> list[str]:
     query = replace(container.log, tail=SEARCHED_LINES, previous=container.is_running)
-    lines = _masked(lab, (text for _, text in kube.timed_log(query)))
+    cluster = container.label.partition("/")[0]
+    lines = _masked(lab, (text for _, text in kube.timed_log(query)), cluster)
     # The kubelet may have started the next run since it reported the exit. The crash is then in the previous
     # log.
-    return lines or _masked(lab, (text for _, text in kube.timed_log(replace(query, previous=True))))
+    return lines or _masked(lab, (text for _, text in kube.timed_log(replace(query, previous=True))), cluster)
 
 
 def service_log(lab: LocatedLab, name: str) -> list[str]:
@@ -97,11 +98,12 @@ def service_log(lab: LocatedLab, name: str) -> list[str]:
     return _masked(lab, lines())
 
 
-def _masked(lab: LocatedLab, log: Iterable[str]) -> list[str]:
+def _masked(lab: LocatedLab, log: Iterable[str], cluster: str = "") -> list[str]:
     masker = Masker()
     with suppress(ForgeError):
         lines = last_lines(list(log), LOG_LINES)
         if lines:
-            masker.learn(all_secrets(lab, skip_unreachable=True))
-            return masker.log(lines).split("\n")
+            known = all_secrets(lab, skip_unreachable=True)
+            masker.learn(known)
+            return masker.log([known.withheld[cluster]] if cluster in known.withheld else lines).split("\n")
     return []

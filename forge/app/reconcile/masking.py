@@ -41,15 +41,9 @@ class RunMasking:
     def read_clusters(self, only: str | None = None) -> str:
         """Add the clusters' Secrets, and return a notice if those of any, or of *only*, cannot be read."""
         found = self._current().blank()
-        unread = add_running_clusters(found, self._journal.state, self._adapters)
+        add_running_clusters(found, self._journal.state, self._adapters)
         self._masker.learn(found)
-        for cluster, error in unread.items():
-            if only in (None, cluster):
-                why = error.why or error.what
-                return (
-                    f"the output is withheld, because the Secrets of cluster {cluster} cannot be read: {why}"
-                )
-        return ""
+        return next((notice for name, notice in found.withheld.items() if only in (None, name)), "")
 
     def _current(self) -> Masker:
         """Return the masker, after reading the lab's files again if the run may have added a secret."""

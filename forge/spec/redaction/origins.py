@@ -51,12 +51,14 @@ class KnownValues:
         inputs: The values of the inputs without `secret`. Forge's own sentences show them.
         public: The values of the inputs with `secret: false`, which join by no name and no shape.
         names: The lab's names, image references and folders, which every output shows whole.
+        withheld: For each cluster whose Secrets could not be read, the notice that replaces its output.
     """
 
     secret: set[bytes] = field(default_factory=set)
     inputs: set[str] = field(default_factory=set)
     public: set[str] = field(default_factory=set)
     names: set[str] = field(default_factory=set)
+    withheld: dict[str, str] = field(default_factory=dict)
 
     def add_marked(self, value: bytes) -> None:
         """Add a secret input, or a generated or captured secret. It joins whole, whatever it says."""
@@ -135,7 +137,7 @@ class KnownValues:
     def _add(self, value: bytes) -> None:
         for part in _CERTIFICATE.split(value):
             text = part.decode("utf-8", "replace").strip()
-            if text and text.lower() not in _STOCK and text not in self.public:
+            if text and text.lower() not in _STOCK and text not in self.public and text not in self.names:
                 self.secret.add(part)
 
     def _is_generated(self, text: str) -> bool:
