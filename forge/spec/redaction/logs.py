@@ -150,10 +150,7 @@ class LogRedactor:
 
 
 def credentials_in(text: str) -> Iterator[str]:
-    """Yield the parts of a text that look like credentials.
-
-    For a URL's `user:password`, only the password is yielded.
-    """
+    """Yield the parts of a text that look like credentials. Of `user:password`, that is the password."""
     text = _EXISTING_SECRET.sub("", text)
     for match in (*_credentials(text), *_WHOLE_KEY.finditer(text)):
         yield match[1].split(":", 1)[-1] if match[0].startswith("://") else match[1]

@@ -109,10 +109,7 @@ class KnownValues:
                     self._add(_encode(part))
 
     def add_command(self, arguments: Sequence[str]) -> None:
-        """Record the credentials in a command, such as the argument after `--requirepass`.
-
-        An argument may be a whole script, whose flags are read in the same way.
-        """
+        """Add the credentials in a command or its script, such as the argument after `--requirepass`."""
         in_scripts = ["".join(groups) for one in arguments for groups in _ARGUMENT.findall(one)]
         for argument in arguments:
             self.add_credentials("", argument)
@@ -197,7 +194,9 @@ def add_values(known: KnownValues, loaded: Loaded, settings: object, path: Path 
 def _add_value(known: KnownValues, fields: Sequence[str], name: str, text: str, *, is_hidden: bool) -> None:
     """Add one configured value. *is_hidden* says that `config show` hides it by position or name."""
     is_variable = "env" in fields or tuple(fields[-3:-1]) == ("build", "args") or fields[-1:] == ["content"]
-    is_patch = fields[-2:] == ["patches", "patch"]
+    is_variable = is_variable and not any(map(is_secret_name, fields[:-1]))
+    # A patch is hidden as a whole, also its labels and its `op: replace`.
+    is_patch = "patch" in fields and {"data", "stringData", "value"}.isdisjoint(fields)
     # In a section such as `credentials`, an image or a Secret's name is still no secret.
     is_identifier = bool(_IDENTIFIER_KEY.fullmatch(name)) and "data" not in fields
     if is_variable or (is_hidden and is_secret_name(name)):

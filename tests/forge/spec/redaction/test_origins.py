@@ -75,6 +75,19 @@ def test_a_flags_value_is_no_secret_if_it_says_where_the_secret_is(value, is_sec
     assert (value in known.texts()) is is_secret
 
 
+@pytest.mark.parametrize(
+    "step",
+    [
+        "{type: patch, resource: secret/db, patch: [{op: replace, path: /stringData/a, value: walnut}]}",
+        "{type: patch, resource: secret/db, patch: {stringData: {a: walnut}, metadata: {labels: {b: hazel}}}}",
+        "{type: helm, release: r, chart: c, values: {env: {secret: {A: walnut}, open: {B: hazel}}}}",
+        "{type: exec, command: [login], stdin: walnut, env: {B: hazel}}",
+    ],
+)
+def test_only_the_secret_part_of_a_step_joins(step):
+    assert known_values(load_text(f"{HEAD}  stacks: {{base: {{steps: [{step}]}}}}\n")).texts() == {"walnut"}
+
+
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nTUlJQ2VydGlmaWNhdGU\n-----END CERTIFICATE-----\n"
 
 
