@@ -38,7 +38,7 @@ spec:
       image: "sh:1"
       network: environment
       args: [sh, -c, 'echo "$WORD $KEY"; exec tail -f $0', /lab/lines]
-      env: {WORD: correct-horse}
+      env: {WORD: k3J9x0QpL7vT2}
       secrets: {KEY: key}
       volumes: [{source: shared, target: /lab}]
       healthCheck: {type: exec, command: [test, -e, /lab/ready], interval: 400ms, retries: 300}

@@ -57,7 +57,7 @@ def forge(request, tmp_path):
     (tmp_path / "forge.yaml").write_text(FILE.replace("NAME", f"daily-{secrets.token_hex(4)}"))
     (tmp_path / "app").mkdir()
     (tmp_path / "app/echo.py").write_text(PROGRAM)
-    (tmp_path / "app.env").write_text("WORD=canary-in-file\nCOLOR=overridden\n")
+    (tmp_path / "app.env").write_text("WORD=canary-k3J9x0QpL7vT2\nCOLOR=overridden\n")
     forge = ForkedForge(tmp_path, env)
     yield forge
     for name in [[f"--name={state.name}"] for state in tmp_path.glob(".forge/labs/*")] or [[]]:
@@ -81,7 +81,7 @@ def test_two_copies_run_side_by_side_and_export_masked_logs(forge):
     assert "-> 5353/udp" in started[0].stdout
     endpoints = [forge("service", "port", "--name", name, "echo", "5353/udp").stdout for name in "ab"]
     a, b = map(ask, endpoints)
-    assert (a["COLOR"], b["COLOR"], a["WORD"]) == ("canary-a", "canary-b", "canary-in-file")
+    assert (a["COLOR"], b["COLOR"], a["WORD"]) == ("canary-a", "canary-b", "canary-k3J9x0QpL7vT2")
     assert b["KEY"] != a["KEY"] == (forge.folder / ".forge/labs/a/secrets/key/value").read_text()
     if forge.env["FORGE_RUNTIME"] == "docker":
         assert a["uid"] == 1234

@@ -299,12 +299,12 @@ def test_an_unknown_kind_is_named_with_its_document(lab: StepLab) -> None:
 def test_exec_has_cluster_access_and_masks_secrets(lab: StepLab) -> None:
     lab.write(
         "scripts/show.sh",
-        'echo "in $(pwd)"; echo "cluster $FORGE_CLUSTER"; cat "$KUBECONFIG"; echo "$WORD $1"; exit 7\n',
+        'echo "in $(pwd)"; echo "cluster $FORGE_CLUSTER"; cat "$KUBECONFIG"; echo "$PIN $1"; exit 7\n',
     )
     secret = lab.material.read_secret("token").decode()
     with pytest.raises(OperationFailed) as caught:
         lab.run(
-            f'{{type: exec, command: [sh, scripts/show.sh, "{secret}"], env: {{WORD: "env-{{{{ cluster.name }}}}"}}}}'
+            f'{{type: exec, command: [sh, scripts/show.sh, "{secret}"], env: {{PIN: "env-{{{{ cluster.name }}}}"}}}}'
         )
     said = "\n".join((*caught.value.detail, *lab.said))
     assert f"in {lab.folder / 'lab'}" in said
