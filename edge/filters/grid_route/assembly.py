@@ -6,7 +6,8 @@ from functools import partial
 from edge.filters.context import FilterContext
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.options import Options
-from edge.filters.grid_route.outlier_detector import OutlierDetector, ProbeMemory
+from edge.filters.grid_route.outlier_detector import OutlierDetector
+from edge.filters.grid_route.probing import ProbeMemory
 from edge.filters.grid_route.queue_scheduler import QueueScheduler
 from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindings
 from edge.filters.grid_route.sources import read_secrets, server_ceilings

@@ -115,7 +115,7 @@ class GridRoute(_FilterMetadata):
             routing.shared = share_bindings(routing, context)
         if options.spread == "least_request":
             routing.balancing = build_balancing(options, context)
-            routing.outliers.load = routing.balancing.load
+            routing.outliers.probing.load = routing.balancing.load
         stored, responses = options.stored_responses or StoredResponseOptions(), None
         has_secret = affinity is not None and bool(affinity.secret_file)
         if stored.enabled and (has_secret or options.stored_responses is not None):

@@ -1,4 +1,4 @@
-"""Passive health checking: report each attempt's outcome to the health registry, and probe suspects."""
+"""Passive health checking: report each attempt's outcome to the health registry."""
 
 import asyncio
 from collections.abc import Callable
@@ -7,11 +7,8 @@ from typing import Final
 from edge.chain import Chain, Exchange, Reply
 from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well, parse_retry_after
 from edge.filters.grid_route.probe_request import ProbeTarget, api_of
-from edge.filters.grid_route.prober import Prober
-from edge.filters.metering.meter import TokenMeter
+from edge.filters.grid_route.probing import ProbeMemory, Probing, is_priced
 from edge.money.tokens.token_usage import read_answer
-from edge.routing.balancing.load import Load
-from edge.routing.health.avoidance import is_own
 from edge.routing.health.error_text import (
     event_result,
     may_lack_path,
@@ -20,7 +17,7 @@ from edge.routing.health.error_text import (
     status_result,
 )
 from edge.routing.health.health_registry import HealthRegistry
-from edge.routing.health.recent_outcomes import ANY_MODEL, RecentOutcomes
+from edge.routing.health.recent_outcomes import ANY_MODEL
 from edge.routing.health.refusals import wording
 from edge.routing.health.server_health import AttemptReport, Result, State
 from edge.routing.overlay_store import OverlayStore, OverlayView
@@ -41,32 +38,10 @@ _SHOWN_AS_STATE: Final = ("no_overlay", "overlay_expired", "no_eligible_provider
 _ABOUT_ONE_REQUEST: Final = ("configuration_changed", "response_unavailable")
 
 
-class ProbeMemory:
-    """The state of the outlier detector that survives reloads.
-
-    probers: the Prober of each probed candidate, by stable ID.
-    streams: the stable ID of the candidate that serves each open stream, unless `least_request` tracks load.
-    abandoned: the requests that stay open at their servers although their clients have left.
-    outcomes: the results of the latest requests, for `/status`.
-    """
-
-    def __init__(self) -> None:
-        self.outcomes = RecentOutcomes()
-        self.probers: dict[str, Prober] = {}
-        self.streams: dict[Exchange, str] = {}
-        self.abandoned: set[Exchange] = set()
-
-    def write_off(self, stable_id: str) -> None:
-        """Write off the abandoned requests at a candidate that has left a probe unanswered."""
-        for exchange in tuple(self.abandoned):
-            if exchange.candidate == stable_id:
-                exchange.write_off()
-
-
 class OutlierDetector:
-    """Reports each attempt of one grid_route to the health registry, once, and starts probes.
+    """Reports each attempt of one grid_route to the health registry, once.
 
-    load: the servers' counts of requests in flight; None unless the filter routes by least-request.
+    probing: tests the servers that these reports leave in doubt.
     has_other_workers: True if other worker processes of this gateway send requests too.
     restrictions: the tenants' routing restrictions and the logical models; None if neither is configured.
     """
@@ -82,13 +57,12 @@ class OutlierDetector:
         wall: Callable[[], float],
     ) -> None:
         self.registry = registry
-        self.load: Load | None = None
+        self.probing = Probing(registry, view, memory, outbound, now)
         self.has_other_workers = False
         self.restrictions: Restrictions | None = None
         self._overlays = overlays
         self._view = view
         self._memory = memory
-        self._outbound = outbound
         self._now = now
         self._wall = wall
 
@@ -118,7 +92,7 @@ class OutlierDetector:
         """
         if not fault.is_unproven:
             return False
-        if self._probe_path(exchange):
+        if self.probing.path_for(exchange):
             return True
         self.registry.note_tenant(exchange.tenant)
         return fault.cause is Cause.TENANT_CIRCUIT_OPEN and len(self.registry.tenants) > 1
@@ -268,7 +242,9 @@ class OutlierDetector:
         # A 400 usually blames the request, and a probe checks whether the server is at fault. If the server
         # cannot be probed, an error text that says the model is gone is the only evidence, so it is believed.
         has_no_probe = not api_of(exchange.probe_path) or exchange.is_external
-        if _is_priced(exchange) and (self._was_denied(exchange) or not self._may_probe(exchange)):
+        if is_priced(exchange) and (
+            self.probing.was_denied(exchange) or not self.probing.may_probe(exchange)
+        ):
             has_no_probe = True
         is_believed = has_no_probe and runs_model(exchange.request, exchange.model)
         if reply.status == 400 and is_believed and says_model_is_gone(text, body):
@@ -293,7 +269,7 @@ class OutlierDetector:
         if key is None or not exchange.is_unjudged or _client_can_cause_404(exchange):
             return
         server = self.registry.server(key, exchange.cluster or "", exchange.model or "")
-        if exchange.probe_path == server.good_path and not self._may_probe(exchange):
+        if exchange.probe_path == server.good_path and not self.probing.may_probe(exchange):
             self._memory.outcomes.note_path_miss(key)
 
     def _note_progress(self, exchange: Exchange, *, is_complete: bool) -> None:
@@ -335,7 +311,7 @@ class OutlierDetector:
         if cause == Cause.FROZEN.value and self.registry.was_unable(cluster, self._now()):
             return  # the cluster's own checks have noticed, and will notice the thaw too
         stable_id = key
-        model, path = exchange.model or "", self._probe_path(exchange)
+        model, path = exchange.model or "", self.probing.path_for(exchange)
         if result is Result.UNREACHABLE:
             path = b""
             if not is_circuit_open:
@@ -345,7 +321,7 @@ class OutlierDetector:
         is_left_to_clients = server.refuses_probes and result is not Result.REFUSED
         # After a spending cap has denied a probe, clients' requests test the server instead. A client that
         # disconnects proves nothing about the server, so that case asks for a probe again.
-        if self._was_denied(exchange) and result is not Result.ABANDONED:
+        if self.probing.was_denied(exchange) and result is not Result.ABANDONED:
             is_left_to_clients = True
         report = AttemptReport(
             result,
@@ -357,7 +333,7 @@ class OutlierDetector:
             retry_after_s=retry_after_s,
             is_only_tenant=len(self.registry.tenants) == 1,
             may_be_working=self._may_be_working(exchange, result),
-            is_priced=_is_priced(exchange),
+            is_priced=is_priced(exchange),
             is_external=exchange.is_external,
             path=exchange.probe_path,
             wording=words if result is Result.REFUSED else b"",
@@ -375,7 +351,7 @@ class OutlierDetector:
         self.registry.publish(key, server)
         chain = exchange.configuration
         if path and isinstance(chain, Chain):
-            self._probe(key, ProbeTarget(chain, key, cluster, model, path), report)
+            self.probing.start(key, ProbeTarget(chain, key, cluster, model, path), report)
 
     def _note_no_answer(self, stable_id: str, result: Result, cause: str, *, is_doubted: bool) -> None:
         listed_at = self._overlays.listed_at.get(stable_id, 0.0)
@@ -403,53 +379,6 @@ class OutlierDetector:
             return attempt.has_earlier_requests()
         return self.registry.has_earlier_request(exchange.cluster or "", exchange)
 
-    def _probe_path(self, exchange: Exchange) -> bytes:
-        """Return the path at which to probe the attempt's server; empty if it cannot be probed."""
-        key = exchange.candidate
-        if key is None or self._outbound.connector is None or not self._may_probe(exchange):
-            return b""
-        server = self.registry.server(key, exchange.cluster or "", exchange.model or "")
-        path = exchange.probe_path
-        if path not in server.good_paths or not api_of(path):
-            path = next(iter(server.refusals), server.good_path or path)
-        return path if api_of(path) else b""
-
-    def _may_probe(self, exchange: Exchange) -> bool:
-        """Return whether the attempt's server may be probed.
-
-        The server must be self-hosted, and the cost of a paid probe must be bounded. The model must have
-        another candidate, or have been requested through a logical model. MCP servers are never probed.
-        """
-        snapshot = self._view.snapshot
-        if snapshot is None or exchange.mcp is not None:
-            return False
-        if _is_priced(exchange) and isinstance(exchange.usage, TokenMeter) and exchange.usage.drops_limit:
-            return False  # nothing would bound the probe's cost
-        route = snapshot.routes.get((INFERENCE_MODEL, exchange.model or ""))
-        if route is None:
-            return False
-        if len(route.candidates) == 1 and exchange.logical_model is None:
-            return False
-        return any(each.stable_id == exchange.candidate and is_own(each, route) for each in route.candidates)
-
-    def _was_denied(self, exchange: Exchange) -> bool:
-        """Return whether a spending cap had no room for the last probe of the attempt's server."""
-        prober = self._memory.probers.get(exchange.candidate or "")
-        return prober is not None and prober.was_denied
-
-    def _probe(self, key: str, target: ProbeTarget, evidence: AttemptReport) -> None:
-        memory = self._memory
-        prober = memory.probers.get(key)
-        if prober is None:
-            memory.probers = {other: each for other, each in memory.probers.items() if not each.is_idle}
-            streams = memory.streams.values()
-            prober = Prober(target, self.registry, streams, self._outbound, self._now, memory.write_off)
-            memory.probers[key] = prober
-        prober.target = target
-        prober.evidence = evidence
-        prober.load = self.load
-        prober.wake()
-
 
 def _write_off_once_unlisted(exchange: Exchange) -> None:
     """Write off a request that was abandoned at a site's server, once that fails Grid's health checks."""
@@ -471,10 +400,3 @@ def _client_can_cause_404(exchange: Exchange) -> bool:
     if exchange.is_external or not runs_model(exchange.request, exchange.model):
         return True
     return api_of(exchange.probe_path) in (b"", b"/responses")
-
-
-def _is_priced(exchange: Exchange) -> bool:
-    """Return whether the attempt went to a self-hosted server that has a price configured."""
-    return (
-        not exchange.is_external and exchange.usage is not None and exchange.usage.is_paid(is_external=False)
-    )
