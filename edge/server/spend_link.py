@@ -100,10 +100,6 @@ _RUNNING_AND_CLAIMED: Final = TypeAdapter(tuple[_Held, _Held])
 _SHARE: Final = TypeAdapter(Share)
 _BREAKDOWN: Final = TypeAdapter(Breakdown)
 _QUEUED: Final = TypeAdapter(_Held)  # the last number is the time of arrival
-# A gateway of 0.13.0 sends a place in a queue among its reservations, as an item of this kind. The item's
-# name has the real item and the time of arrival.
-_WAITING: Final = "waiting"
-_PLACE: Final = TypeAdapter(tuple[Item, NonNegativeFloat])
 
 
 class SpendLink:
@@ -218,19 +214,15 @@ class SpendLink:
         for process, text in dict(others).items():
             running, claimed = _RUNNING_AND_CLAIMED.validate_json(text)
             self.has_rival |= bool(claimed)
-            self.others[int(process)] = [_reservation(*each) for each in running + claimed]
+            self.others[int(process)] = [
+                Reservation(item.day, item.scope, reserved_usd, charged_usd, 0.0)
+                for item, reserved_usd, charged_usd in running + claimed
+            ]
         for process, text in dict(places).items():
             for item, usd, since in _QUEUED.validate_json(text):
                 place = Reservation(item.day, item.scope, usd, 0.0, since)
                 self.others.setdefault(int(process), []).append(place)
         return bool(self._unsent) or len(news) == _PAGE
-
-
-def _reservation(item: Item, reserved_usd: float, charged_usd: float) -> Reservation:
-    since = 0.0
-    if item.kind == _WAITING:
-        item, since = _PLACE.validate_json(item.name)
-    return Reservation(item.day, item.scope, reserved_usd, charged_usd, since)
 
 
 def _totals(reservations: Sequence[Reservation]) -> _Held:

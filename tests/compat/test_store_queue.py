@@ -37,5 +37,5 @@ async def test_running_requests_count_at_both_and_a_released_gateway_keeps_its_p
 
     with redis_server(tmp_path) as store:
         await others(release.ROOT, 1)
-        assert await others(release.source(release.NEWEST), 2) == "[[(3.0, 1.0, 0.0)]]"
+        assert await others(release.source(release.NEWEST), 2) == "[[(3.0, 1.0, 0.0), (3.0, 0.0, 7.0)]]"
         assert await others(release.ROOT, 1) == "[[(3.0, 1.0, 0.0), (3.0, 0.0, 7.0)]]"

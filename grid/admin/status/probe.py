@@ -161,8 +161,6 @@ class EdgeClient:
         status = self._list_models(candidate="none")
         if status == HTTPStatus.NO_CONTENT:
             return ""
-        if status == HTTPStatus.OK:
-            return "it is too old to be asked for one"
         return f"it answered {status} to a ticket signed with the folder's affinity key"
 
     def _list_models(self, candidate: str = "") -> int:
