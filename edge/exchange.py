@@ -5,10 +5,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from edge.money import spending_refusal
+from edge.billing import BilledRequest
 from edge.money.tokens.token_usage import UsageReader
-from edge.request_state import Attempt, NextUpstream, RequestState
-from edge.routing.overlay_store import OverlayStore
+from edge.request_state import Attempt, NextUpstream
 from edge.telemetry.model_calls import runs_model
 from edge.wire.errors import error_response
 from edge.wire.faults import Cause, End, LocalFault, RemoteFault
@@ -48,7 +47,7 @@ class _Checkpoint:
         request.body = self.body
 
 
-class Exchange(RequestState):
+class Exchange(BilledRequest):
     """One HTTP request on its way through the filter chain, with the methods that run the filters.
 
     The HTTP engine calls these methods as the request's Handler, once for each phase.
@@ -62,18 +61,12 @@ class Exchange(RequestState):
         "_resume_at",
         "_skip_fault",
         "amend",
+        "can_avoid_store",
         "configuration",
         "finds_alternative",
         "first_refusal",
-        "has_timed_out",
         "holds_streams",
-        "is_abandoned",
-        "is_relayed",
-        "is_written_off",
-        "met_silence",
         "on_left",
-        "overlays",
-        "spending_stop",
         "take_back",
     )
 
@@ -86,20 +79,14 @@ class Exchange(RequestState):
         self._proceed: Callable[[Response | Cluster], None] | None = None
         self._resume_at = 0
         self.on_left: Callable[[Exchange], None] | None = None  # grid_route: see `outlive_client`
-        self.spending_stop: LocalFault | None = None  # usage: see `skip_paid_api`
         self.take_back: Callable[[Exchange, Reply], bool] | None = None  # grid_route: see `takes_back`
         self.holds_streams = False  # grid_route: `take_back` also judges a stream's first event
         self.amend: Callable[[Exchange, Reply], bool] | None = None  # usage: see `takes_back`
         self.first_refusal: Response | None = None  # grid_route: see `_or_first_refusal`
         self._is_amended = False
+        self.can_avoid_store: Callable[[], bool] | None = None  # grid_route: see `RequestFailover`
         # grid_route, provider_route: see `has_alternative`
         self.finds_alternative: Callable[[Exchange], bool] | None = None
-        self.is_written_off = False  # see `write_off`
-        self.is_abandoned = False  # the client has left, and the request stays open for its usage report
-        self.has_timed_out = False  # the client has got a 504, and the request stays open likewise
-        self.is_relayed = False  # provider_route: the client is an edge, which has its own timeouts
-        self.met_silence = False  # it is abandoned at a server that answered no check, and may not be working
-        self.overlays: OverlayStore | None = None  # grid_route: see `is_unlisted`
 
     @property
     def chain(self) -> Hooks:
@@ -210,28 +197,14 @@ class Exchange(RequestState):
         If several candidates were skipped, the refusal with the shortest Retry-After applies.
         """
         self.skip_candidate(cause)
-        return self.refuse(self._note_spending_stop(refusal))
-
-    def _note_spending_stop(self, refusal: LocalFault) -> LocalFault:
-        earlier = self.spending_stop
-        if earlier is not None and (earlier.retry_after_s or 0) < (refusal.retry_after_s or 0):
-            refusal = earlier
-        self.spending_stop = refusal
-        return refusal
+        return self.refuse(self.note_spending_stop(refusal))
 
     def outlive_client(self, is_unanswered: bool = False) -> bool:
         """Return whether to keep reading the upstream's answer although the client has left.
 
-        If so, this also turns off retries and failover, and calls `on_left`. While a check of the server
-        *is_unanswered*, a stream that would be booked by the clock stays open: only a report can tell whether
-        the server was busy or frozen.
+        If so, this also turns off retries and failover, and calls `on_left`.
         """
-        if not self.is_forwarded:
-            return False
-        usage = self.usage
-        if usage is not None and self.reply_at is not None and not self.is_external:
-            self.met_silence = (is_unanswered or self.is_unlisted()) and usage.may_hide_work()
-        if not (self.outlives_client or self.met_silence or (usage is not None and usage.is_report_next())):
+        if not self.stay_for_report(is_unanswered):
             return False
         self.is_abandoned = True
         self.amend = None
@@ -240,12 +213,6 @@ class Exchange(RequestState):
         if self.on_left is not None:
             self.on_left(self)
         return True
-
-    def outlive_timeout(self) -> bool:
-        usage = self.usage
-        if usage is None or usage.streams or not self.outlives_client:
-            return False
-        return self._is_at_paid_api() or self.upstream_key is not None
 
     def answer_timeout(self, fault: RemoteFault) -> Response | None:
         # An edge answers its own client, and needs the late report for the tenant's budget.
@@ -256,31 +223,18 @@ class Exchange(RequestState):
         self.amend = self.take_back = self.next_upstream = None
         return response
 
-    def is_unlisted(self) -> bool:
-        """Return whether Grid, which checks a site's servers, has stopped reporting this one as up."""
-        overlays = self.overlays
-        return overlays is not None and self.listed_at > 0 and self.candidate not in overlays.listed_at
-
     def write_off(self) -> bool:
         """Free the slots and reservations of a request whose client has left. Return False if it has not.
 
         This is called when the server is silent. The server may only be slow, so the request stays open, and
         a late usage report is still booked. A request to a paid API keeps its slots and reservations.
         """
-        if self.is_abandoned and not self.is_written_off and not self._is_at_paid_api():
+        if self.may_write_off():
             self.is_written_off = self.met_silence = True
             self._end_attempt()
             for on_write_off in self._chain.write_off:
                 on_write_off(self)
         return self.is_abandoned
-
-    def _is_at_paid_api(self) -> bool:
-        """Return whether the upstream is external, a known vendor, or has TLS, a key and a price above 0."""
-        usage, upstream = self.usage, self.upstream
-        if self.is_external or usage is None or not usage.is_priced_upstream:
-            return self.is_external
-        has_tls_and_key = upstream is not None and upstream.tls is not None and self.upstream_key is not None
-        return usage.is_known_vendor or (has_tls_and_key and not usage.is_free_upstream)
 
     def has_alternative(self) -> bool:
         return self.finds_alternative is not None and self.finds_alternative(self)
@@ -296,7 +250,8 @@ class Exchange(RequestState):
         self.trusts_unsent, self.rewriter, self.take_back = False, None, None
         self.is_external = self.is_unjudged = False
         self.route = None
-        self.finds_alternative = None
+        self.sent_model = ""
+        self.finds_alternative = self.can_avoid_store = None
         self.holds_streams = False
         self._end_attempt()
 
@@ -352,6 +307,7 @@ class Exchange(RequestState):
             return None
         self.attempts = (*self.attempts, failed)
         self.fault = None
+        self.sent_model = ""
         if isinstance(upstream, Response):
             self._resume_at = len(self._chain.body) if checkpoint is None else checkpoint.start
             return upstream
@@ -414,14 +370,6 @@ class Exchange(RequestState):
         """Return whether a trusted provider gateway reports that the request never reached its backend."""
         return self.trusts_unsent and reply.get(b"x-ai-provider-unsent") == b"1"
 
-    def says_capped(self, reply: Reply) -> bool:
-        """Return whether a provider gateway has refused at a cap, and keep its error for the client."""
-        value = reply.get(spending_refusal.HEADER)
-        refusal = None if value is None else spending_refusal.read_refusal(value)
-        if refusal is not None:
-            self._note_spending_stop(refusal)
-        return refusal is not None
-
     def cluster_limit(self) -> int:
         return self.max_clusters
 
@@ -461,6 +409,7 @@ class Exchange(RequestState):
 
     def on_reply(self, reply: Reply) -> None:
         """Record the response's status, set up usage reading, and run the reply filters, last first."""
+        self.note_sent_model(reply)
         if self.has_timed_out and self.status is not None:  # only its usage report matters
             self.observer = self.usage if reply.status < 300 else None
             return
@@ -527,7 +476,7 @@ class Exchange(RequestState):
                 log.exception("filter failed at the end")
         # These refer back to this exchange. Clear them so that no request needs the cycle collector.
         self.next_upstream = self.record = self.rewriter = None
-        self.finds_alternative = None
+        self.finds_alternative = self.can_avoid_store = None
         self.take_back = None
 
 

@@ -78,7 +78,7 @@ def start(args: argparse.Namespace, file: Path) -> int:
     loaded = load_partial(file, os.environ)
     if loaded.gateway.runtime.workers > 1:
         process.state.shared = SharedMemory(loaded.gateway.runtime.workers)
-    config = build(loaded, process)
+    config = build(loaded, process, is_check=args.validate)
     if args.dump:
         return print_text(dump(config))
     if args.validate:

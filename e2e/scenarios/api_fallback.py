@@ -46,7 +46,12 @@ def _add_apis(run: ScenarioContext) -> None:
         )
     for name, strategy in _STRATEGIES.items():
         auth = {"strategy": strategy, "secretRef": {"namespace": "grid-system", "name": _SECRET, "key": name}}
-        spec = {"providerKind": "openai", "backendKind": "api_provider", "auth": auth}
+        spec = {
+            "providerKind": "openai",
+            "backendKind": "api_provider",
+            "auth": auth,
+            "spending": {"unlimited": True},
+        }
         temporary.add_provider(run, EAST, name, [MODEL, name], spec)
 
 

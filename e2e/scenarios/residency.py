@@ -52,7 +52,12 @@ def _add_api(run: ScenarioContext) -> None:
     token = {"name": "provider-credential", "key": "token"}
     temporary.start_simulator(run, WEST, _API, token, f"--models={_API}")
     auth = {"strategy": "bearer_token", "secretRef": {"namespace": "grid-system", **token}}
-    spec = {"providerKind": "openai", "backendKind": "api_provider", "auth": auth}
+    spec = {
+        "providerKind": "openai",
+        "backendKind": "api_provider",
+        "auth": auth,
+        "spending": {"unlimited": True},
+    }
     temporary.add_provider(run, WEST, _API, [_API], spec)
 
 

@@ -33,6 +33,10 @@ _UNPRICED = (
     "add `spending: {{inputPrice: 0, outputPrice: 0}}` to its InferenceProvider, with its prices "
     "unless it is free"
 )
+_UNLISTED = (
+    "tenants with a budget cannot use {model} at the cluster {cluster}, since its vendor does not list that "
+    "name: in its InferenceProvider, give it `model: NAME` or `prices`"
+)
 
 
 def limit_report(config: RuntimeConfig) -> LimitReport:
@@ -59,6 +63,8 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
                     # A quota's prices count towards a budget, which stops only upstreams with a tariff.
                     if terms.escapes_budgets or terms.pricing is Pricing.PRICED:
                         why = _UNPRICED if terms.escapes_budgets else _UNSTOPPED
+                        if terms.escapes_budgets and terms.tariff is not None and terms.tariff.awaits_name:
+                            why = _UNLISTED
                         unstopped.append(why.format(model=candidate.name, cluster=candidate.cluster))
         for snapshot in _snapshots(chain):
             # A provider that is down has no candidate in the overlay. Its cap is still configured correctly,

@@ -15,6 +15,7 @@ from edge.config.short_form import default_usage_file, is_short_form
 from edge.filters.api_key_auth.options import ApiKey
 from edge.money.bill import Bill
 from edge.money.storage.usage_file import Amounts, UsageFileError, UsageKey
+from grid.contract.names import limited_name
 
 type Page = Mapping[UsageKey, Amounts]
 """Rows of a usage report, in their order. The paid and the unpaid part of a row are neighbours."""
@@ -63,12 +64,13 @@ def configured_usage_file(config: Path, environ: Mapping[str, str]) -> Path:
 def sum_totals(parts: Iterable[Mapping[UsageKey, Amounts]], *, daily: bool) -> dict[UsageKey, Amounts]:
     """Add up sets of usage rows, and return them sorted by their `UsageKey`.
 
-    Unless *daily* is set, all days are added together too, and each key's day is empty.
+    Unless *daily* is set, all days are added together too, and each key's day is empty. The spellings of an
+    email address are one tenant, as they are for limits.
     """
     sums: dict[UsageKey, Amounts] = {}
     for totals in parts:
         for account, amounts in totals.items():
-            row = account if daily else account._replace(day="")
+            row = account._replace(day=account.day if daily else "", tenant=limited_name(account.tenant))
             sums.setdefault(row, Amounts()).add(amounts)
     return {row: sums[row] for row in sorted(sums)}
 

@@ -16,14 +16,14 @@ from edge.config.load import load, load_partial
 from edge.config.problems import ConfigRejected
 from edge.config.store import StoreOptions
 from edge.filters.secret_reader import FilterConfigError
+from edge.filters.upstream_rewrite.renames import read_renames
 from edge.filters.usage.options import Options
 from edge.filters.usage.tariffs import read_price_book
 from edge.money.bill import involves_other_gateways, is_shared, last_prefix
 from edge.money.copies import withdraw_copy
 from edge.money.corrections.correction import Correction, Rule, at_prices, correct, is_running, to_total
 from edge.money.corrections.shared_correction import SharedDay
-from edge.money.prices.price_list import PriceList
-from edge.money.prices.tariffs import Payee, upstream_name
+from edge.money.prices.tariffs import Payee, Tariff, upstream_name
 from edge.money.shares import Sharing
 from edge.money.storage.usage_file import ROUNDING_USD, UsageFileError, writing
 from edge.money.transaction import receive
@@ -37,11 +37,7 @@ def reprice_day(args: argparse.Namespace, config: Path) -> int:
     file = _usage_file(args, config)
     if args.upstream is not None and args.usd is None:
         raise UsageFileError("nothing was changed, because --upstream needs that upstream's total in --usd")
-    rule = (
-        at_prices(_configured_prices(config))
-        if args.usd is None
-        else to_total(args.usd, *args.upstream or ())
-    )
+    rule = _at_configured_prices(config) if args.usd is None else to_total(args.usd, *args.upstream or ())
     store = _store_of(file, args, config)
     change = None if store is None else _correct_for_all(file, store, args, rule)
     where = "" if change is None else ", at all gateways together"
@@ -167,9 +163,9 @@ def _usage_file(args: argparse.Namespace, config: Path) -> Path:
     return file
 
 
-def _configured_prices(config: Path) -> dict[Payee, PriceList]:
+def _at_configured_prices(config: Path) -> Rule:
     loaded = load(config, os.environ)
-    prices: dict[Payee, PriceList] = {}
+    tariffs: dict[Payee, Tariff] = {}
     generated = read_topologies(loaded, {}).upstreams().values()
     clusters = {name: live.cluster for name, live in build_clusters(loaded, {}, 0, generated).live.items()}
     for chain in loaded.gateway.filter_chains:
@@ -178,10 +174,11 @@ def _configured_prices(config: Path) -> dict[Payee, PriceList]:
                 continue
             try:
                 options = Options.model_validate(entry.options, context=loaded.load_context)
-                book = read_price_book(options, clusters, generated)
+                book = read_price_book(options, clusters, generated, read_renames(loaded, chain.name))
             except ValidationError, FilterConfigError:
                 raise UsageFileError(f"{config} has invalid prices: check it with -t") from None
-            prices |= {tariff.payee: tariff.prices for tariff in (book.configured | book.declared).values()}
+            tariffs |= {tariff.payee: tariff for tariff in (book.configured | book.declared).values()}
             for (cluster, model), tariff in book.at_vendors.items():
-                prices[Payee(model, upstream_name(cluster, model))] = tariff.prices
-    return prices
+                tariffs[Payee(model, upstream_name(cluster, model))] = tariff
+    prices = {payee: tariff.prices for payee, tariff in tariffs.items()}
+    return at_prices(prices, {payee for payee, tariff in tariffs.items() if tariff.may_be_renamed})

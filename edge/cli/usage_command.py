@@ -19,6 +19,7 @@ from edge.money.storage.connection import is_missing, reading, scratch_copy
 from edge.money.storage.schema import has_table
 from edge.money.storage.usage_file import LAST_DAY, UsageFileError, months_in, totals_in
 from edge.money.transaction import receive
+from grid.contract.names import limited_name
 
 if TYPE_CHECKING:
     import sqlite3
@@ -76,7 +77,8 @@ def _pages(database: sqlite3.Connection, since: str, until: str, *, daily: bool)
         database.execute("BEGIN")  # so that a page's queries see the same requests
         page = totals_in(database, *days, daily=daily)
         database.execute("COMMIT")
-        yield page
+        has_other_spellings = any(row.tenant != limited_name(row.tenant) for row in page)
+        yield sum_totals([page], daily=daily) if has_other_spellings else page
 
 
 def _has_had_store(file: Path) -> bool:

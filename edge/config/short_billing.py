@@ -14,7 +14,7 @@ from edge.config.problems import Path
 from edge.config.short_form import Fallback, Server, ShortForm
 from edge.config.short_upstreams import Plain, Sourced, Upstream
 from edge.config.spending import Billing, Spending
-from edge.config.vendors import find_listing
+from grid.contract.listings import find_listing
 from grid.contract.vendor_urls import vendor_id
 
 

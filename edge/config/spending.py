@@ -67,12 +67,13 @@ class Spending(Caps):
     input_price: USD per million prompt tokens.
     output_price: USD per million generated tokens.
     cache_read_price: USD per million prompt tokens read from a cache; else as listed, or `input_price`.
+        Under a limit, an unlisted text model needs it if its vendor lists cache rates and reports no cost.
     cache_write_price: USD per million prompt tokens cached; else as listed, or `input_price`.
     long_cache_write_price: the same for a cache of an hour or more; else as listed, or `cache_write_price`.
     usd_per_day: the most that may be spent in a day; unlimited if unset.
     usd_per_month: the most that may be spent in a calendar month; unlimited if unset.
     account: the entry of `accounts` whose caps also count this spend.
-    listed_as: the model's name in `genai-prices`, if the server has another, as an Azure deployment does.
+    listed_as: the model's name in `genai-prices`, at Azure or if the name that is sent is not listed.
     read_after_hang_up: whether to read a stream to its end after the client has left, to get its usage. If
         unset, true at the vendors that are known to bill the whole answer. With true, a timeout also costs a
         whole answer.

@@ -13,6 +13,7 @@ from pydantic import BaseModel
 
 from edge.chain import Filter
 from edge.filters.secret_reader import SecretReader
+from edge.money.prices.sent_names import Renames
 from edge.money.tenant_spend import SpendCounter
 from edge.routing.health.health_registry import HealthRegistry
 from edge.shared_memory import SharedMemory
@@ -97,6 +98,7 @@ class FilterContext:
         the configuration has no `store`.
     environ: the environment variables, for secrets that are not in files.
     path: where the configuration has the filter.
+    renames: the names under which `upstream_rewrite` may send the models of this filter's requests.
     """
 
     filter_id: str
@@ -112,6 +114,7 @@ class FilterContext:
     store: tuple[Store, StorePlan] | None = None
     environ: Mapping[str, str] = field(default_factory=dict, repr=False)
     path: tuple[str | int, ...] = ()
+    renames: Renames = field(default_factory=dict)
 
     def spend_counter(self) -> SpendCounter:
         """Return the spend counter for Grid's budgets, which all filters of this process share."""

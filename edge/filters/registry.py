@@ -45,6 +45,8 @@ from edge.filters.static_response.filter import StaticResponse
 from edge.filters.timeout.filter import Timeout
 from edge.filters.tracing.filter import Tracing
 from edge.filters.upstream_rewrite.filter import UpstreamRewrite
+from edge.filters.upstream_rewrite.options import Options as RewriteOptions
+from edge.filters.upstream_rewrite.renames import declared_rules, read_renames
 from edge.filters.usage.filter import Usage
 
 FILTERS: Mapping[str, FilterType] = {
@@ -97,9 +99,12 @@ def build_chains(loaded: LoadedConfig, context: FilterContext) -> dict[str, Chai
     for index, chain in enumerate(loaded.gateway.filter_chains):
         located[chain.name] = []
         seen: Counter[str] = Counter()
+        renames = read_renames(loaded, chain.name)
         for at, entry in enumerate(chain.filters):
             path: Path = ("filter_chains", index, "filters", at)
-            own = replace(context, filter_id=f"{chain.name}/{_identity(entry, seen)}", path=path)
+            own = replace(
+                context, filter_id=f"{chain.name}/{_identity(entry, seen)}", path=path, renames=renames
+            )
             step = _step(entry, path, loaded, own, problems)
             located[chain.name].append(LocatedStep(step, path))
     problems += _order_problems(loaded, located)
@@ -203,7 +208,7 @@ def _chain(listener: Listener, steps: list[Step], context: FilterContext) -> Cha
     """
     for_peers = bool(steps) and steps[0].name == "peer_identity_trust"
     stripped = frozenset[bytes]()
-    steps = _with_key_grants(steps)
+    steps = _with_declared_renames(_with_key_grants(steps), context)
     if any(FILTERS.get(step.name) in _PROVIDER_FILTERS for step in steps):
         # Token counts and stream error events need an uncompressed response.
         stripped = CLIENT_HEADERS | {b"accept-encoding"}
@@ -228,6 +233,20 @@ def _with_key_grants(steps: list[Step]) -> list[Step]:
     routers = [at for at, step in enumerate(steps) if "cluster" in step.filter.traits.writes]
     at = min(routers, default=len(steps))
     return [*steps[:at], Step("key_grants", KeyGrants()), *steps[at:]]
+
+
+def _with_declared_renames(steps: list[Step], context: FilterContext) -> list[Step]:
+    """Add the renames of InferenceProviders directly after routing, so that the chain's own replace them."""
+    rules = list(declared_rules(context.topology.upstreams.values())) if context.topology else []
+    routers = [at for at, step in enumerate(steps) if "cluster" in step.filter.traits.writes]
+    if not rules or not routers:
+        return steps
+    at = routers[-1] + 1
+    return [
+        *steps[:at],
+        Step("upstream_rewrite", UpstreamRewrite(RewriteOptions(clusters=rules))),
+        *steps[at:],
+    ]
 
 
 def _admits_without_credential(steps: list[Step]) -> bool:

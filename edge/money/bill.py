@@ -11,6 +11,7 @@ from edge.money.books import read_books
 from edge.money.runs import credit_run
 from edge.money.shares import ESTIMATED, UNPRICED_REQUESTS, Item, ShareTable, Sharing, for_all_gateways
 from edge.money.storage.usage_file import DRIFT_USD, ROUNDING_USD, Amounts
+from grid.contract.names import limited_name
 
 if TYPE_CHECKING:
     import sqlite3
@@ -52,7 +53,7 @@ class Bill:
         if item.kind == "upstream":
             self.upstreams[day, item.name, item.detail] += amount
         elif item.kind == "tenant":
-            amounts = self.tenants[day, item.name]
+            amounts = self.tenants[day, limited_name(item.name)]
             if item.detail == ESTIMATED:
                 amounts.estimated_usd += amount
             elif item.detail == UNPRICED_REQUESTS:

@@ -36,6 +36,7 @@ from edge.money.shares import (
 )
 from edge.money.storage.charges import Entries, book
 from edge.money.storage.connection import UsageConnection
+from edge.money.storage.paces import Paces, save_paces
 from edge.money.storage.usage_file import DRIFT_USD, UsageFileError, writing
 
 if TYPE_CHECKING:
@@ -53,6 +54,7 @@ class Batch:
         claims: The process's paid requests that wait for a reservation, oldest first.
         payees: The configured upstreams, with the name of each one's account.
         tenants: The tenants who have asked what they have spent.
+        paces: The paces of the upstreams that have shown a new one.
     """
 
     today: str
@@ -61,6 +63,7 @@ class Batch:
     claims: list[Claim]
     payees: dict[Payee, str]
     tenants: frozenset[str] = frozenset()
+    paces: Paces = field(default_factory=dict)
 
     @property
     def tenants_to_read(self) -> frozenset[str]:
@@ -127,6 +130,7 @@ def commit(
                     ShareTable(database, sharing, month).adopt_runs()
                     break_down_month(database, month)
             book(database, batch.entries)
+            save_paces(database, batch.paces)
             if sharing is not None:
                 receive(database, sharing, month)
             totals = MonthTotals(database, batch.today, None if sharing is None else sharing.prefix)

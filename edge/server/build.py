@@ -32,9 +32,16 @@ _VERSIONS = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
 
 
 def build(
-    loaded: LoadedConfig, process: ProcessContext, previous: RuntimeConfig | None = None
+    loaded: LoadedConfig,
+    process: ProcessContext,
+    previous: RuntimeConfig | None = None,
+    *,
+    is_check: bool = False,
 ) -> RuntimeConfig:
-    """Build a runtime configuration, or raise ConfigRejected with all load and build problems."""
+    """Build a runtime configuration, or raise ConfigRejected with all load and build problems.
+
+    *is_check* is True for `-t`, which also refuses a model without which a start would go on.
+    """
     files = SecretReader()
     chains: dict[str, Chain] = {}
     pool = loaded.gateway.runtime.upstream_keepalive_pool_size
@@ -69,7 +76,7 @@ def build(
         # If the name of an invalid cluster is unreadable, any reference to a missing cluster may have meant
         # that cluster. Those errors would only distract from the real one.
         problems += [p for p in rejected.problems if found.unusable is not None or "no cluster" not in p.why]
-    errors, warnings = check_prices(loaded, chains, previous.chains if previous else {})
+    errors, warnings = check_prices(loaded, chains, previous.chains if previous else {}, is_check=is_check)
     problems += errors
     if chains and plan is not None and plan.settings.keys_secret and plan.keys_file is None:
         why = "has no key file to share: set keys_file, or the file of api_key_auth"

@@ -22,6 +22,7 @@ class Prices(Struct, frozen=True, omit_defaults=True):
     Attributes:
         vendor: The ID in `genai-prices` of the vendor at the provider's endpoint, whose rates complete them.
         prefers_listing: True if they apply only where the vendor does not list the model.
+        is_regional: True at one of OpenAI's regional hosts, where listed rates may be higher.
     """
 
     model: _Name
@@ -33,10 +34,15 @@ class Prices(Struct, frozen=True, omit_defaults=True):
     listed_as: _Name | None = None
     vendor: _Name = ""
     prefers_listing: bool = False
+    is_regional: bool = False
 
     @property
     def is_typed(self) -> bool:
         return self.input_price is not None and self.output_price is not None
+
+    @property
+    def is_free(self) -> bool:
+        return self.input_price == self.output_price == 0
 
     @property
     def can_be_priced(self) -> bool:

@@ -27,6 +27,7 @@ Name = Annotated[str, Meta(max_length=256, pattern=r"^\.?[A-Za-z0-9_-][A-Za-z0-9
 Address = Annotated[
     str, Meta(max_length=253, pattern=rf"^(?:{_HOST}|\[[0-9A-Fa-f]*:[0-9A-Fa-f:.]+\]):[1-9][0-9]{{0,4}}\Z")
 ]
+SentName = Annotated[str, Meta(pattern=r"^[!-~]{1,256}\Z")]
 _RESERVED_HEADERS = frozenset(
     {
         "connection",
@@ -74,6 +75,7 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     ends_requests: True if the gateway ends the requests that wait at a backend which has stopped answering.
     prices: the prices that the providers behind it declare, for each model by name.
     spending: the caps that a provider gateway enforces at this backend.
+    renames: the name in requests and the name at this backend, for each model that has two.
     """
 
     name: Name
@@ -89,6 +91,7 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     ends_requests: bool = False
     prices: tuple[Prices, ...] = ()
     spending: BackendSpending | None = None
+    renames: tuple[tuple[str, SentName], ...] = ()
 
     def __post_init__(self) -> None:
         if int(self.address.rpartition(":")[2]) >= 2**16:

@@ -5,9 +5,10 @@ from functools import lru_cache
 from typing import Final
 from urllib.parse import urlsplit
 
+_REGIONAL_OPENAI: Final = r"[a-z]{2}\.api\.openai\.com([:/]|$)"
 _OTHER_ADDRESSES: Final = {  # which the package does not list
     r"https://api\.together\.ai([:/]|$)": "together",
-    r"https://[a-z]{2}\.api\.openai\.com([:/]|$)": "openai",
+    f"https://{_REGIONAL_OPENAI}": "openai",
     r"https?://[^/]+\.(api\.cognitive\.microsoft\.(com|us)|azure\.(us|cn))([:/]|$)|.*\?api-version=": "azure",
 }
 _PLAIN: Final = re.compile(r"http://([^/:]+):80(/.*)?")
@@ -31,6 +32,11 @@ def vendor_id(url: str) -> str:
         return get_snapshot().find_provider(None, None, url).id
     except LookupError:
         return ""
+
+
+def is_regional(url: str) -> bool:
+    """Return whether *url* is at one of OpenAI's regional hosts, such as eu.api.openai.com."""
+    return re.match(f"https?://{_REGIONAL_OPENAI}", url) is not None
 
 
 @lru_cache(maxsize=1024)

@@ -18,6 +18,7 @@ from grid.crd.base import (
     SiteSelector,
     read,
 )
+from grid.crd.spending_rules import cel_rules
 
 KIND = "InferenceProvider"
 Threshold = Annotated[int, Field(ge=1, le=100)]
@@ -77,7 +78,14 @@ class ModelPrices(ResourceModel):
     cache_read_price: Price | None = Field(default=None, description="The price of cache reads.")
     cache_write_price: Price | None = Field(default=None, description="The price of cache writes.")
     long_cache_write_price: Price | None = Field(default=None, description="The same for an hour or more.")
-    listed_as: Place | None = Field(default=None, description="The model's name in genai-prices.")
+    listed_as: Place | None = Field(
+        default=None,
+        description="The model's name in genai-prices, at Azure or if the name that is sent is not listed.",
+    )
+
+    @property
+    def states_a_price(self) -> bool:
+        return any(getattr(self, name) is not None for name in ModelPrices.model_fields)
 
 
 class Spending(ModelPrices):
@@ -98,6 +106,11 @@ class Spending(ModelPrices):
     @property
     def has_cap(self) -> bool:
         return self.usd_per_day is not None or self.usd_per_month is not None
+
+    @property
+    def is_only_unlimited(self) -> bool:
+        """Whether it says that there is no cap, and nothing about prices."""
+        return bool(self.unlimited) and not (self.has_cap or self.states_a_price)
 
 
 class HealthCheck(ResourceModel):
@@ -195,6 +208,10 @@ class Model(ResourceModel):
     """A model that the provider serves, named as in requests."""
 
     name: str = Field(description="The model, as named in requests.")
+    model: Annotated[str, Field(pattern=r"^[!-~]{1,256}$")] | None = Field(
+        default=None,
+        description="Its name at the vendor or server, which is sent and priced; `name` if unset.",
+    )
     capabilities: tuple[str, ...] = Field(default=(), description="What it can do; informational only.")
     context_window: Count | None = Field(
         default=None, description="Its context in tokens; informational only."
@@ -292,18 +309,7 @@ class ProviderSpec(ResourceModel):
 
     @classmethod
     def rules(cls) -> Mapping[str, str]:
-        # kubectl drops an empty value, so a forgotten amount would lift the cap. Stored objects may lack one.
-        limited = (
-            "!has(@.spending) || has(@.spending.usdPerDay) || has(@.spending.usdPerMonth) || "
-            "@.spending.?unlimited.orValue(false)"
-        )
-        return {
-            f"{limited.replace('@', 'self')} || self.backendKind in ['local', 'remote'] || "
-            "self.spending.?inputPrice.orValue(1.0) + self.spending.?outputPrice.orValue(1.0) == 0.0 || "
-            f"oldSelf.hasValue() && !({limited.replace('@', 'oldSelf.value()')})": (
-                "a paid API's spending needs an amount in usdPerDay or usdPerMonth, or `unlimited: true`"
-            )
-        }
+        return cel_rules()
 
 
 class AdmissionStatus(ResourceModel):

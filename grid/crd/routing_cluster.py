@@ -6,8 +6,7 @@ from grid.contract.names import api_cluster, site_cluster
 from grid.contract.overlay import is_identifier
 from grid.crd.network import GridNetwork
 from grid.crd.provider import InferenceProvider
-
-INSIDE_THE_GRID = ("local", "remote")
+from grid.crd.spending_rules import INSIDE_THE_GRID
 
 
 def routing_cluster(

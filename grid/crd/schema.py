@@ -185,10 +185,14 @@ def _nested(source: Json, shared: Mapping[str, Json], rules: Mapping[str, Mappin
         found["x-kubernetes-list-map-keys"] = ["type"]
     if source.get("title") in rules:
         found["x-kubernetes-validations"] = [
-            {"rule": rule, "message": message} | ({"optionalOldSelf": True} if "oldSelf" in rule else {})
-            for rule, message in rules[source["title"]].items()
+            _validation(rule, message) for rule, message in rules[source["title"]].items()
         ]
     return found
+
+
+def _validation(rule: str, message: str) -> Json:
+    runs_for_new_objects = {"optionalOldSelf": True} if "oldSelf.hasValue()" in rule else {}
+    return {"rule": rule, "message": message} | runs_for_new_objects
 
 
 def _is_condition_list(source: Json) -> bool:

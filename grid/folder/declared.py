@@ -1,7 +1,7 @@
 """Validate a site's folder, and decide which of its resources are applied and which are refused."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -11,6 +11,7 @@ from grid.folder.layout import RESOURCES, SECRETS, FolderError, StateError
 from grid.folder.manifests import KINDS, parse_manifests
 from grid.folder.mounts import mounted_secrets
 from grid.folder.objects import ObjectKey, key_of
+from grid.folder.paid_apis import refused_providers
 from grid.folder.references import Documents, Reference, without_broken_references
 from grid.kube.api import Document
 
@@ -29,8 +30,8 @@ class DeclaredResources:
 
     Attributes:
         needed: The resources that the site cannot work without.
-        has_faulty_file: True if a file is invalid or a resource is declared twice. An unmet reference alone
-            does not count.
+        has_faulty_file: True if a file is invalid or a resource is declared twice. An unmet reference or a
+            refused paid API alone does not count.
     """
 
     namespace: str
@@ -40,14 +41,15 @@ class DeclaredResources:
     has_faulty_file: bool = False
     _files: dict[Path, tuple[Document, ...]] = field(default_factory=dict)
 
-    def update(self, contents: Contents) -> None:
+    def update(self, contents: Contents, as_stored: Callable[[Documents], Documents] | None = None) -> None:
+        """Apply the files' *contents*. *as_stored* selects new resources that are to count as stored."""
         files = {}
         problems: list[str] = []
         for path, content in contents.items():
             try:
                 if isinstance(content, str):
                     raise FolderError(f"{path}: {content}")
-                files[path] = parse_manifests(str(path), content, self.namespace, self.documents)
+                files[path] = parse_manifests(str(path), content, self.namespace)
             except FolderError as error:
                 problems += error.problems
                 files[path] = self._files[path] if path in self._files else _named_in(content, self.documents)
@@ -58,11 +60,22 @@ class DeclaredResources:
             documents = self._index(files, problems)
         self.has_faulty_file = bool(problems)
         self._files = files
+        # Only the provider is refused, so that the other models of its file are still served.
+        stored = self.documents if as_stored is None else as_stored(documents)
+        for key, problem in list(refused_providers(documents, stored)):
+            problems.append(f"{self._place_of(key)}{problem}")
+            documents.pop(key, None)
+            if key in self.documents:
+                documents[key] = self.documents[key]
         self.documents, unmet = without_broken_references(documents, self.documents, self.needed)
         if not self.has_faulty_file:  # otherwise what is missing may be in that file
             for holder, reference in unmet:
                 problems.append(f"{self._place_of(holder)}{reference.problem()}")
         self.problems = tuple(problems)
+
+    def problems_if_new(self) -> list[str]:
+        """Return the problems that a copy of the folder without `state/` would have with its paid APIs."""
+        return [f"{self._place_of(key)}{problem}" for key, problem in refused_providers(self.documents, {})]
 
     def _place_of(self, key: ObjectKey | None) -> str:
         """Return `PATH: ` for the file that declares a resource, as a message prefix, or "" if none does."""
@@ -136,14 +149,21 @@ def last_in_force(root: Path, namespace: str) -> dict[ObjectKey, Document]:
     return documents
 
 
-def read_declared(root: Path, namespace: str, needed: tuple[Reference, ...] = ()) -> DeclaredResources:
+def read_declared(
+    root: Path,
+    namespace: str,
+    needed: tuple[Reference, ...] = (),
+    capped_at_edge: Callable[[Documents], Documents] = lambda _: {},
+) -> DeclaredResources:
     """Read a folder's resources, falling back to the last applied ones where a file is invalid.
 
-    Raises FolderError if a file is invalid and nothing was applied before.
+    *capped_at_edge* selects the providers whose cap is in the site's edge. They count as stored in a folder
+    without `state/`, which may be a restored one. Raises FolderError if a file is invalid and nothing was
+    applied before.
     """
     before = last_in_force(root, namespace)
     declared = DeclaredResources(namespace, before, needed=needed)
-    declared.update(read_contents(root))
+    declared.update(read_contents(root), None if before else capped_at_edge)
     if declared.has_faulty_file and not before:
         raise FolderError(*declared.problems)
     return declared

@@ -11,16 +11,13 @@ from pydantic import BaseModel, Field, ValidationError
 from grid.crd.network import NetworkSpec
 from grid.crd.network_policies import PressurePolicy, ScoringPolicy
 from grid.crd.provider import ProviderSpec
-from grid.crd.routing_cluster import INSIDE_THE_GRID
 from grid.crd.site import SiteSpec
 from grid.folder.layout import KEY_PATTERN, NAME_PATTERN, FolderError
-from grid.folder.objects import ObjectKey
-from grid.folder.references import Documents
+from grid.folder.paid_apis import CAPS
 from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, SECRET, Document
 from grid.seal.chain import authorities
 
 _MAX_VALUES: Final = 200_000
-_CAPS: Final = ("usdPerDay", "usdPerMonth")
 
 type Location = tuple[int | str, ...]
 _Name = Annotated[str, Field(pattern=NAME_PATTERN)]
@@ -67,13 +64,11 @@ _MODELS: Final[dict[str, type[_Manifest]]] = {
 }
 
 
-def parse_manifests(
-    file: str, content: bytes, namespace: str, in_force: Documents | None = None
-) -> tuple[Document, ...]:
+def parse_manifests(file: str, content: bytes, namespace: str) -> tuple[Document, ...]:
     """Parse and validate the resources in a YAML file. Raises FolderError if any is invalid.
 
-    *namespace* is given to each Secret that has no namespace of its own. *in_force* are the site's applied
-    resources, for the rule that spares stored objects. Without any, the file's resources count as stored.
+    *namespace* is given to each Secret that has no namespace of its own. The rules that depend on a stored
+    object are in `paid_apis`.
     """
     try:
         nodes = list(yaml.compose_all(content, yaml.SafeLoader))
@@ -84,7 +79,7 @@ def parse_manifests(
         documents = list(yaml.safe_load_all(content))
         problems = []
         for node, document in zip(nodes, documents, strict=True):
-            for line, problem in _problems(node, document, in_force or {}):
+            for line, problem in _problems(node, document):
                 problems.append(f"{file}:{line}: {problem}")
     except yaml.MarkedYAMLError as error:
         is_scanning = isinstance(error, yaml.scanner.ScannerError)
@@ -114,12 +109,12 @@ def _count_values(node: yaml.Node, counted: dict[int, int]) -> int:
     return counted[id(node)]
 
 
-def _problems(node: yaml.Node, document: Any, in_force: Documents) -> Iterator[tuple[int, str]]:
+def _problems(node: yaml.Node, document: Any) -> Iterator[tuple[int, str]]:
     """Yield the line number and message of each validation error in one YAML document."""
     if document is None:
         return
     yield from _ambiguities(node)
-    for location, problem in _invalid_fields(document, in_force):
+    for location, problem in _invalid_fields(document):
         path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location)
         yield _line(node, location), f"{path.removeprefix('.')}: {problem}"
 
@@ -137,7 +132,7 @@ def _ambiguities(node: yaml.Node) -> Iterator[tuple[int, str]]:
             seen.add(key.value)
             if key.tag.rpartition(":")[2] not in {"str", "merge"}:
                 yield key.start_mark.line + 1, "put this key in quotes"
-            if key.value in _CAPS and value.value == "":
+            if key.value in CAPS and value.value == "":
                 why = f"{key.value} is empty: write `{key.value}: 100`, or `{key.value}: null` for no limit"
                 yield key.start_mark.line + 1, why
             yield from _ambiguities(value)
@@ -148,7 +143,7 @@ def _ambiguities(node: yaml.Node) -> Iterator[tuple[int, str]]:
         yield node.start_mark.line + 1, "put this value in quotes"
 
 
-def _invalid_fields(document: Any, in_force: Documents) -> Iterator[tuple[Location, str]]:
+def _invalid_fields(document: Any) -> Iterator[tuple[Location, str]]:
     kind = KINDS.get(str(document.get("kind"))) if isinstance(document, dict) else None
     if kind is None:
         yield ("kind",), f"must be one of {', '.join(KINDS)}"
@@ -166,9 +161,6 @@ def _invalid_fields(document: Any, in_force: Documents) -> Iterator[tuple[Locati
         return
     yield from _dropped_fields(document, manifest.model_dump(by_alias=True, exclude_unset=True), ())
     yield from _broken_rules(manifest)
-    if kind is INFERENCE_PROVIDER and in_force and _is_newly_uncapped(document, in_force):
-        (message,) = ProviderSpec.rules().values()
-        yield ("spec", "spending"), message
 
 
 def _dropped_fields(given: Any, read: Any, location: Location) -> Iterator[tuple[Location, str]]:
@@ -210,22 +202,6 @@ def _broken_rules(manifest: _Manifest) -> Iterator[tuple[Location, str]]:
                 yield ("spec", "admissionPolicy", "pressure"), message
         case _:
             pass
-
-
-def _is_newly_uncapped(provider: Document, in_force: Documents) -> bool:
-    """Return True if a paid API has no spending cap, unless the site already runs it without one."""
-    spec = provider["spec"]
-    if not _omits_cap(spec) or spec["backendKind"] in INSIDE_THE_GRID:
-        return False
-    is_free = spec["spending"].get("inputPrice") == spec["spending"].get("outputPrice") == 0
-    stored = in_force.get(ObjectKey(INFERENCE_PROVIDER.plural, "", provider["metadata"]["name"]))
-    return not is_free and not (stored and _omits_cap(stored["spec"]))
-
-
-def _omits_cap(spec: Document) -> bool:
-    # Unlike an API server, a folder can tell `usdPerMonth: null`, which means no limit, from an empty value.
-    spending = spec.get("spending")
-    return spending is not None and spending.keys().isdisjoint(_CAPS) and not spending.get("unlimited")
 
 
 def _line(node: yaml.Node, location: Location) -> int:

@@ -75,7 +75,7 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     api_cluster: str = ""
     # Each has the fields of Prices in order, since their names would fill the record.
     prices: Annotated[list[_PriceRow], msgspec.Meta(max_length=_MAX_NAMES + 1)] = []
-    # Those without an input or output price, for which an operator of 0.13.0 would reject the provider.
+    # An operator of 0.14.0 sends those without an input or output price here.
     listed_prices: Annotated[list[_PriceRow], msgspec.Meta(max_length=_MAX_NAMES + 1)] = []
 
 
@@ -207,8 +207,7 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         capacity.running,
         capacity.has_invalid_settings,
         capacity.cluster if capacity.former_cluster else "",
-        [each for each in rows if each.is_typed],
-        [each for each in rows if not each.is_typed],
+        rows,
     )
 
 

@@ -9,15 +9,18 @@ from pydantic.alias_generators import to_camel
 from grid.contract.status import EdgeCap
 from grid.crd.network import GridNetwork, read_network
 from grid.crd.provider import InferenceProvider, Spending, read_provider
-from grid.crd.routing_cluster import INSIDE_THE_GRID, routing_cluster
+from grid.crd.routing_cluster import routing_cluster
+from grid.crd.spending_rules import INSIDE_THE_GRID
+from grid.folder.references import Documents
 from grid.kube.api import GRID_NETWORK, INFERENCE_PROVIDER, Document
 from grid.reconcile import provider_settings
 from grid.reconcile.decide import policy
 from grid.reconcile.decide.gateways import resolve_gateways
-from grid.reconcile.decide.paid_apis import cap_at_edge, spending_error
+from grid.reconcile.decide.paid_apis import cap_at_edge, has_own_spending, spending_error
 from grid.reconcile.decide.topology.clusters import TopologyDraft
 from grid.reconcile.decide.topology.routes import add_provider
 from grid.reconcile.observed_state import ObservedState
+from grid.reconcile.price_check import GatewayFacts, price_errors
 
 
 @dataclass(slots=True)
@@ -34,7 +37,11 @@ class Findings:
 
 
 def check_resources(
-    documents: Collection[Document], site: str, namespace: str, caps: Collection[EdgeCap] = ()
+    documents: Collection[Document],
+    site: str,
+    namespace: str,
+    caps: Collection[EdgeCap],
+    gateways: GatewayFacts,
 ) -> Findings:
     """Return the operator's errors and warnings for resources that passed the folder's validation.
 
@@ -51,17 +58,34 @@ def check_resources(
         found.warnings += [f"{who}: {why}" for why in policy.spec_warnings(network, namespace)]
     for provider in providers:
         who = f"InferenceProvider {provider.metadata.name}"
-        found.errors += [f"{who}: {why}" for why in _provider_errors(provider, networks, namespace)]
+        errors = list(_provider_errors(provider, networks, namespace))
+        errors = errors or list(price_errors(provider, networks, gateways))
+        found.errors += [f"{who}: {why}" for why in errors]
         spec, clusters = provider.spec, routing_cluster(provider, site, networks, ())
         is_for_all = (
             spec.backend_kind not in INSIDE_THE_GRID and not spec.access_policy.site_selector.match_labels
         )
         why = cap_at_edge(provider, site, [each.name for each in spec.models], clusters, caps)
-        if why and is_for_all and spec.spending is None:
+        if why and is_for_all and not has_own_spending(provider):
             found.errors.append(f"{who}: {why}. To keep it at this site, give it an accessPolicy")
         found.warnings += [f"{who}: {why}" for why in provider_settings.spec_warnings(provider)]
         if ignored := provider_settings.metrics_error(provider, namespace):
             found.warnings.append(f"{who}: metricsConfig is ignored: {ignored.message}")
+    return found
+
+
+def capped_at_edge(documents: Documents, site: str, caps: Collection[EdgeCap]) -> Documents:
+    """Return the providers without `spending` whose every model is limited by one of an edge's *caps*."""
+    networks = [read_network(each) for each in documents.values() if each["kind"] == GRID_NETWORK.name]
+    found = {}
+    for key, document in documents.items():
+        if document["kind"] != INFERENCE_PROVIDER.name:
+            continue
+        provider = read_provider(document)
+        spec, clusters = provider.spec, routing_cluster(provider, site, networks, ())
+        is_capped = all(cap_at_edge(provider, site, [each.name], clusters, caps) for each in spec.models)
+        if is_capped and spec.spending is None and spec.model_discovery is None:
+            found[key] = document
     return found
 
 

@@ -16,12 +16,15 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import aiohttp
 import yaml
 
+from grid.contract.status import EdgeCap
 from grid.folder.api import FolderApi
 from grid.folder.declared import DeclaredResources, read_declared
 from grid.folder.follower import FolderFollower
@@ -35,7 +38,7 @@ from grid.mesh.manager import MeshManager
 from grid.mesh.metrics import MeshMetrics
 from grid.reconcile.admin_routes import admin_routes, partition_route
 from grid.reconcile.apply.applier import ActionApplier
-from grid.reconcile.check import check_resources, edge_caps
+from grid.reconcile.check import capped_at_edge, check_resources, edge_caps
 from grid.reconcile.explain_client import (
     LEASE_NAME,
     ExplainError,
@@ -52,6 +55,7 @@ from grid.reconcile.observe.metrics_scraper import ProviderScraper, session
 from grid.reconcile.observe.observer import Observer
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.reconcile.observe.replicas import ReplicaFinder
+from grid.reconcile.price_check import GatewayFacts, gateway_renames, has_budgets
 from grid.reconcile.settings import OperatorSettings, SettingsInvalid, folder_environment, read_settings
 from grid.seal.aead import NONCE_BYTES
 from grid.telemetry import admin, log_writer, logs
@@ -125,24 +129,42 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _check(root: Path, declared: DeclaredResources, settings: OperatorSettings) -> int:
-    if declared.problems:
-        return _fail("\n".join(declared.problems), 2)
+    if problems := declared.problems or declared.problems_if_new():
+        return _fail("\n".join(problems), 2)
     caps = []
     if any(each.stem != settings.site for each in (root / OBJECTS / "gridsites").glob("*.json")):
-        # A site may have no edge, and `praxis-edge -t` reports a file that is malformed.
-        with contextlib.suppress(OSError, yaml.YAMLError, ValueError, LookupError, TypeError, AttributeError):
-            caps = list(edge_caps(yaml.safe_load((root / "edge.yaml").read_text())))
-    found = check_resources(declared.documents.values(), settings.site, settings.namespace, caps)
+        caps = _edge_caps(root)
+    gateways = GatewayFacts(
+        renames=_from_gateway_file(root / "provider.yaml", gateway_renames) or {},
+        has_budgets=bool(_from_gateway_file(root / "edge.yaml", has_budgets)),
+    )
+    found = check_resources(declared.documents.values(), settings.site, settings.namespace, caps, gateways)
     sys.stderr.writelines(f"grid-operator: warning: {line}\n" for line in found.warnings)
     if found.errors:
         return _fail("\n".join(found.errors), 2)
     return _print(f"{root}: {len(declared.documents)} resources are valid\n")
 
 
+def _edge_caps(root: Path) -> list[EdgeCap]:
+    return _from_gateway_file(root / "edge.yaml", lambda config: list(edge_caps(config))) or []
+
+
+def _from_gateway_file[T](file: Path, read: Callable[[Any], T]) -> T | None:
+    """Return what *read* finds in a gateway's configuration, or None if that is missing or malformed.
+
+    A site may lack that gateway, and `praxis-edge -t` reports a malformed file.
+    """
+    try:
+        return read(yaml.safe_load(file.read_text()))
+    except OSError, yaml.YAMLError, ValueError, LookupError, TypeError, AttributeError:
+        return None
+
+
 def _read_folder(root: Path, settings: OperatorSettings, env: Mapping[str, str]) -> DeclaredResources:
     needs_certificate = Path(env["GRID_TLS_DIR"]) == root / TLS
     needed = essentials(env["GRID_SITE"], settings.namespace, needs_certificate=needs_certificate)
-    return read_declared(root, settings.namespace, needed)
+    with_caps = partial(capped_at_edge, site=settings.site, caps=_edge_caps(root))
+    return read_declared(root, settings.namespace, needed, with_caps)
 
 
 def _raise_file_limit() -> None:

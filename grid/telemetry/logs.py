@@ -18,7 +18,7 @@ FIELDS = frozenset(
         # identity and location, bounded by configuration
         "site", "region", "zone", "network", "gateway", "provider", "instance", "cluster",
         "listener", "member", "address", "chain", "filter", "namespace", "option", "kind",
-        "path_class", "file", "pid", "peer", "lane", "port", "context",
+        "path_class", "file", "pid", "peer", "lane", "port", "context", "account",
         # requests
         "request_id", "trace_id", "method", "path", "route", "model", "status", "outcome", "reason",
         "client", "tenant_class", "candidate", "tier", "rank", "admission", "binding", "upstream",

@@ -6,7 +6,7 @@ trust: {}                # required: the GridNetwork's spec.trust
 gridNetwork: {}          # more of the GridNetwork's spec, such as seeds; gatewayRefs are merged with the chart's by name
 gridSite: {}             # more of this site's GridSite spec, such as region
 siteLabels: {}           # the labels of this site's GridSite, for access policies; other sites believe only those granted
-inferenceProviders: {}   # InferenceProvider specs by name
+inferenceProviders: {}   # InferenceProvider specs by name; to rename a model: `models: [{name: chat, model: gpt-4.1-mini}]`
 
 # Issues site-tls from the Secret site-ca, with a new key each time.
 certManager:

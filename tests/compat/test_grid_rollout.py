@@ -64,7 +64,7 @@ def test_no_request_fails_and_a_half_used_cap_holds(tmp_path, monkeypatch, order
         released_admin(tmp_path, f"join west --host {west} --hostname {west} --model own={own.url}")
         sites = {name: HostSite(tmp_path / name, address) for name, address in HOSTS.items()}
         cap = {"inputPrice": 0.4, "outputPrice": 1.6, "usdPerMonth": ANSWERS_UNDER_THE_CAP * USD_PER_ANSWER}
-        paid_sites.add_api(sites["east"].folder, vendor.url, cap)
+        paid_sites.add_api(sites["east"].folder, vendor.url, cap, is_renamed_by_gateway=True)
         monkeypatch.chdir(release.source(release.NEWEST))  # `python -m` prefers the current folder
         for site in sites.values():
             stack.callback(site.kill)

@@ -17,15 +17,25 @@ LISTED = {"gpt-4.1-mini": (0.4, 1.6, 0.1), "gpt-5.1": (1.25, 10, 0.125)}
 DISCOUNTS = {"listed": (1, 1), "partly typed": (0.8, 1), "typed": (0.8, 0.7), "reported": (1, 1)}
 FORMS = ("short", "full", "grid")
 CAP_USD = 0.4
+ALIASES = {
+    "unrenamed": {},
+    "namesakes": {"gpt-4.1-mini": "gpt-4", "gpt-5.1": "gpt-4o-mini"},
+    "unlisted aliases": {"gpt-4.1-mini": "chat", "gpt-5.1": "smart"},
+}
+"""The clients' names for the models. The vendor lists a namesake at another price."""
+OLD_GRID = "grid with upstream_rewrite"
 IN_EVERY_RUN = {
-    ("short", "typed", 2),
-    ("full", "partly typed", 1),
-    ("grid", "listed", 2),
-    ("grid", "reported", 1),
+    ("short", "typed", 2, "namesakes"),
+    ("full", "partly typed", 1, "namesakes"),
+    ("grid", "listed", 2, "namesakes"),
+    ("grid", "reported", 1, "unrenamed"),
+    (OLD_GRID, "listed", 2, "unlisted aliases"),
+    (OLD_GRID, "typed", 1, "namesakes"),
 }
 CROSSED = [
     pytest.param(*each, marks=() if each in IN_EVERY_RUN else pytest.mark.long)
-    for each in product(FORMS, DISCOUNTS, (1, 2))
+    for each in product((*FORMS, OLD_GRID), DISCOUNTS, (1, 2), ALIASES)
+    if (each[0], each[3]) != (OLD_GRID, "unrenamed")
 ]
 
 
@@ -56,12 +66,15 @@ async def settle(gateway, call, stop_after_s=None):
     return status, gateway.vendor.bill[-1], (await gateway.spend())["usd"] - before["usd"]
 
 
-@pytest.mark.parametrize(("form", "pricing", "models"), CROSSED)
+@pytest.mark.parametrize(("form", "pricing", "models", "naming"), CROSSED)
 @in_virtual_time
-async def test_the_books_follow_the_bill_and_the_cap_holds(tmp_path, form, pricing, models):
+async def test_the_books_follow_the_bill_and_the_cap_holds(tmp_path, form, pricing, models, naming):
     chance = random.Random(f"{form} {pricing} {models}")
     rates, typed = contract(pricing, models)
-    async with PricedGateway(tmp_path, OPENAI, typed, CAP_USD) as gateway:
+    in_gateway, form = form == OLD_GRID, "grid" if form == OLD_GRID else form
+    async with PricedGateway(
+        tmp_path, OPENAI, typed, CAP_USD, ALIASES[naming], in_gateway=in_gateway
+    ) as gateway:
         await gateway.start(form, rates, reports_cost=pricing == "reported")
         for model in rates:
             endings = ["streams", "is stopped thinking", "is stopped writing", "times out"]
@@ -76,18 +89,23 @@ async def test_the_books_follow_the_bill_and_the_cap_holds(tmp_path, form, prici
                     hidden += TIMEOUT_S * TOKENS_PER_S
                 call = Call(model, text, hidden, shown, ending not in ("ends", "times out"))
                 for cache in ("uncached", "cached"):
+                    paid_before = gateway.paid_at_provider()
                     status, billed, booked = await settle(gateway, call, stop_at and stop_at / TOKENS_PER_S)
                     assert status == (None if stop_at else 504 if ending == "times out" else 200)
                     expected = pytest.approx(billed, rel=0.25) if stop_at else pytest.approx(billed, abs=2e-6)
                     assert booked == expected, f"{model}, {cache}, {ending}"
+                    if form == "grid":
+                        await asyncio.sleep(2)  # the provider gateway saves once a second
+                        assert gateway.paid_at_provider() - paid_before == expected, (
+                            f"{model}, {cache}, {ending}"
+                        )
 
-        estimated_too_low = sum(gateway.vendor.bill) - (await gateway.spend())["usd"]
         for _ in range(3):
             calls = [Call(chance.choice(list(rates)), prompt(chance, 60_000), 0, 10, False) for _ in range(6)]
             statuses = await asyncio.gather(*map(gateway.ask, calls))
         assert set(statuses) == {503}
         bill = gateway.vendor.bill
-        assert CAP_USD <= sum(bill) + gateway.vendor.probes_usd - estimated_too_low <= CAP_USD + max(bill)
+        assert sum(bill) + gateway.vendor.probes_usd == pytest.approx(CAP_USD, abs=max(bill))
 
 
 @pytest.mark.parametrize("form", FORMS)

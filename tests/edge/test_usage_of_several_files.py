@@ -35,6 +35,18 @@ def test_days_stay_apart_and_in_order(files, capfd):
     assert [(row["day"], row["requests"]) for row in found] == [("2027-01-01", 2), ("2027-01-02", 1)]
 
 
+@pytest.mark.parametrize("count", [1, 2])
+def test_the_spellings_of_an_address_are_one_person(tmp_path, capfd, count):
+    names = ["Ann@example.com", "Bob", "ann@example.com", "bob"]
+    paths = [tmp_path / f"{number}.db" for number in range(count)]
+    for at, name in enumerate(names):
+        add_usage(
+            paths[at // 2 % count], {UsageKey(f"2027-01-0{at + 1}", name, "", "m", True): Amounts(1, usd=1.0)}
+        )
+    found = rows(capfd, "--usage-file", *map(str, paths))
+    assert [(row["tenant"], row["usd"]) for row in found] == [("Bob", 1), ("ann@example.com", 2), ("bob", 1)]
+
+
 def test_a_missing_file_gives_no_partial_sum(files, capfd):
     assert main(["usage", "--usage-file", files[0], f"{files[1]}.absent"]) == 1
     printed = capfd.readouterr()

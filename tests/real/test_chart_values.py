@@ -328,6 +328,14 @@ def test_a_providers_empty_cap_is_refused(tmp_path, caps, empty):
         assert render(tmp_path, "east", values)["InferenceProvider", "vendor"]["spec"]["spending"] == spending
 
 
+def test_a_models_name_at_its_vendor_needs_no_filter(tmp_path):
+    admin(tmp_path, "init east")
+    models = [{"name": "chat", "model": "gpt-4.1-mini"}]
+    api = {"backendKind": "api_provider", "models": models, "spending": {"unlimited": True}}
+    objects = render(tmp_path, "east", {"inferenceProviders": {"vendor": api}})
+    assert objects["InferenceProvider", "vendor"]["spec"]["models"] == models
+
+
 CAPPED = {"filter": "usage", "paid": {"m": {"input_price": 1, "output_price": 1, "usd_per_month": 3}}}
 LASTING = {"persistence": {"enabled": True}}
 STORE = {"config": {"store": {"url": "redis://redis:6379/0"}}}

@@ -39,6 +39,7 @@ def start_failover(
         else BalancedFailover(routing, routing.balancing, exchange, model, snapshot, session)
     )
     exchange.next_upstream, exchange.record = failover.next, failover.record
+    exchange.can_avoid_store = failover.can_avoid_store
     return failover
 
 

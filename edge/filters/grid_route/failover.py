@@ -6,7 +6,7 @@ A request fails over only if the previous server did not receive it, refused it,
 import json
 from typing import Final
 
-from edge.chain import Exchange, Reply, Response, refuse
+from edge.chain import Exchange, Reply, Response, pricing_filters, refuse
 from edge.exchange import ERROR_STATUSES
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.alternatives import has_alternative, has_alternative_now
@@ -18,7 +18,7 @@ from edge.filters.grid_route.unserved import as_response, is_too_long, is_unserv
 from edge.filters.hop_headers import HAS_ALTERNATIVE, KEEP, NAME_BACKEND, ROUTING_PREFIX, keep_list
 from edge.filters.model_field import replace_model
 from edge.routing.attempts import AttemptBudget
-from edge.routing.decision import Reason
+from edge.routing.decision import Decision, Reason
 from edge.routing.health.avoidance import dead_ends
 from edge.routing.health.server_health import Result
 from edge.routing.placement import Session
@@ -182,9 +182,7 @@ class RequestFailover:
             self._declined += (failed.stable_id,)
         elif policy.result is Result.UNREACHABLE:
             self._unreached += (failed.stable_id,)
-        before = self._attempts or AttemptBudget(
-            max_attempts=routing.max_attempts, until=self._began_at + routing.within_s
-        )
+        before = self._budget()
         # `_take_back` has already discarded the server's response, because another candidate exists. If an
         # attempt limit or the retry budget stopped the request here, the client would get neither answer.
         if moves_on:
@@ -253,16 +251,39 @@ class RequestFailover:
 
         A candidate that is at its concurrency limit counts too, because the request can queue for it.
         """
+        decision = self._select_without((self.candidate.stable_id,))
+        return decision.candidate is not None or decision.reason is _FULL
+
+    def can_avoid_store(self) -> bool:
+        """Return whether the request could fail over now to a server that reserves no money in the store."""
+        exchange, routing = self._exchange, self._routing
+        route = self._snapshot.routes.get((INFERENCE_MODEL, self._model))
+        if route is None or not self._budget().failed(self.candidate.stable_id).may_try(routing.now()):
+            return False
+        excluded, tenant = [self.candidate.stable_id], exchange.tenant or ""
+        for priced in pricing_filters(exchange, exchange.configuration):
+            for each in route.candidates:
+                if priced.needs_store_at(each, tenant) or priced.is_closed_at(each, tenant):
+                    excluded.append(each.stable_id)
+        return self._select_without(tuple(excluded)).candidate is not None
+
+    def _select_without(self, excluded: tuple[str, ...]) -> Decision:
+        """Return where the request would go next, apart from the *excluded* candidates and failing ones."""
         routing, policy, query = self._routing, self._routing.rules.policy, self._query()
-        query.tried = (*query.tried, self.candidate.stable_id)
+        query.tried = (*query.tried, *excluded)
         query.circuit_open = self._circuit_open
         route = self._snapshot.routes[query.kind, query.name]
         query.tried = (
             *query.tried,
             *dead_ends(route, query, policy, routing.outliers.registry, routing.now()),
         )
-        decision = select(self._snapshot, query, policy, usable=routing.serves(self._snapshot))
-        return decision.candidate is not None or decision.reason is _FULL
+        return select(self._snapshot, query, policy, usable=routing.serves(self._snapshot))
+
+    def _budget(self) -> AttemptBudget:
+        routing = self._routing
+        return self._attempts or AttemptBudget(
+            max_attempts=routing.max_attempts, until=self._began_at + routing.within_s
+        )
 
     def _catch_up(self) -> Response | None:
         """Move the request to the current configuration and overlay, and recheck its identity and budget.

@@ -1,7 +1,6 @@
 """Measure one request's tokens: as reported where the provider reports them, and otherwise by estimate.
 
-Output that was seen is counted. The clock runs only where a model may hide its work: before the first output,
-during a summary of reasoning, and in a silence that interrupts reasoning or a tool call.
+Output that was seen is counted. Work that a model may hide is estimated from time: see `timing`.
 
 Output is estimated only from the moment that an answer began. Before that, a silent API cannot be told from
 one that works, and an outage must not use up anybody's budget. For the same reason, an answer that the API
@@ -10,7 +9,6 @@ bills a whole answer even if the client leaves before it begins.
 """
 
 from collections import deque
-from collections.abc import Callable
 from statistics import median_high
 from typing import Final
 
@@ -18,10 +16,11 @@ from edge.chain import Exchange, Request
 from edge.filters.default_params import missing_defaults
 from edge.filters.metering.fields import Decoded, count_of, decode_request, read_request
 from edge.filters.metering.request_cost import RequestCost, read_form_cost, read_json_cost
+from edge.filters.metering.timing import LEAST_SAMPLE_S, TimedReader
 from edge.filters.multipart import is_multipart
 from edge.money.prices.pricebook import ModelPrices
 from edge.money.prices.tariffs import Tariff
-from edge.money.tokens.token_usage import Tokens, UsageReader
+from edge.money.tokens.token_usage import Tokens
 from edge.telemetry.model_calls import MODEL_APIS, NO_TEXT_OUTPUT, api_path, output_limit_names
 from edge.wire.faults import Cause, End
 
@@ -32,15 +31,12 @@ _JSON: Final = b"application/json"
 _LONGEST_ANSWER: Final = 65_536
 _LONG_ANSWER: Final = 8192
 _TOKENS_PER_S: Final = 250  # until an upstream has shown its pace; more than most reasoning models generate
-# An answer with fewer tokens is mostly latency, and a quicker one may come from a cache.
-_LEAST_SAMPLE, _LEAST_SAMPLE_S = 50, 0.5
-_SILENCE_S: Final = 2.0  # a shorter pause is the pace of the visible output
-_SPAN_S: Final = 0.1  # events that are closer together are parsed and timed as one
+_LEAST_SAMPLE: Final = 50  # an answer with fewer tokens is mostly latency
 _ONLY_TEXT: Final = RequestCost()
 _GIVEN_UP: Final = (Cause.FIRST_BYTE_TIMEOUT, Cause.TOTAL_TIMEOUT, Cause.FROZEN)
 
 
-class TokenMeter(UsageReader):
+class TokenMeter(TimedReader):
     """Measures one request's tokens from its body and its response. All filters of a chain share it.
 
     Attributes:
@@ -61,6 +57,7 @@ class TokenMeter(UsageReader):
             reported does not cover the estimated tokens.
         is_unanswered: Set by `settle`. True if the API failed or no answer began in time: the bill is
             unknown.
+        pace: Set by `settle`. The tokens a second of a whole answer, if it shows its upstream's pace.
     """
 
     def __init__(
@@ -77,15 +74,9 @@ class TokenMeter(UsageReader):
         self.is_cost_partial = False
         self.drops_limit = False
         self.is_billed_whole = False
-        self._clock: Callable[[], float] | None = None
+        self.pace: float | None = None
         self._sent_at = 0.0
         self._paces: deque[float] | None = None
-        self._first_event_at: float | None = None
-        self._work_began_at: float | None = None
-        self._bytes_at_first = 0
-        self._is_start_known = False
-        self._last_event_at = 0.0
-        self._timed_until = 0.0
         self._is_limit_binding = False
         self._is_background = False
         content_type, path = request.fields.get(b"content-type", _JSON), api_path(request)
@@ -110,66 +101,9 @@ class TokenMeter(UsageReader):
         """Whether the request is for generated text."""
         return self._answers > 0
 
-    def time_events(self, clock: Callable[[], float]) -> None:
-        """From now on, note when a stream's events arrive, in case its cost must be estimated."""
-        if self.streams:
-            self._clock = clock
-
     def begin_timing(self, now: float, paces: deque[float]) -> None:
         """Book hidden work at the median of the upstream's *paces*, to which a whole answer adds its own."""
         self._sent_at, self._paces = now, paces
-
-    def observe(self, data: bytes, is_framed: bool) -> None:
-        clock = self._clock
-        # Comments and Anthropic's pings keep a stalled stream open, and are no sign of work.
-        if clock is None or data.count(b"data:") <= data.count(b"event: ping"):
-            super().observe(data, is_framed)
-            return
-        now = clock()
-        if self._first_event_at is None:
-            self._first_event_at = self._last_event_at = self._timed_until = now
-        silence_s = now - self._last_event_at
-        is_counted = True
-        if now - self._timed_until >= _SPAN_S:
-            self.catch_up()
-            span_s = self._hidden_span_s(now)
-            self.hidden_s += span_s
-            self._timed_until = now
-            is_counted = span_s > 0
-        self._last_event_at = now
-        super().observe(data, is_framed)
-        if silence_s >= _SILENCE_S and not is_counted:
-            self.catch_up()
-            if self.may_hide_reasoning:  # a summary comes after the reasoning that it sums up
-                self.hidden_s += silence_s
-        if self._work_began_at is None:
-            self._note_first_work(now)
-
-    def _note_first_work(self, now: float) -> None:
-        """Note whether the wait for the first token ends at *now*."""
-        self.catch_up()
-        if not self.has_shown_work:
-            return
-        self._work_began_at, self._bytes_at_first = now, self.shown_bytes
-        # Anthropic reports the prompt, and later opens an empty block when it begins to think.
-        if self.tokens is not None and not self.has_final_report and not self.shown_bytes:
-            self._is_start_known = True
-            self.hidden_s, self._timed_until = 0.0, now
-
-    def _pace(self, output: int, seconds: float) -> float:
-        """Return the tokens a second of a whole answer that took *seconds*, without its first wait.
-
-        That wait may have hidden reasoning, so the time after it is credited only with the text that it
-        showed, unless the API said when its work began.
-        """
-        overall = output / seconds
-        began_at = self._work_began_at
-        if began_at is None:
-            return overall
-        work_s = self._last_event_at - began_at
-        if not self._is_start_known:
-            output = min(output, (self.shown_bytes - self._bytes_at_first) // self.bytes_per_token)
-        return max(overall, output / work_s) if work_s >= _LEAST_SAMPLE_S else overall
 
     def begin_paid(self, request: Request, tariff: Tariff) -> dict[str, object]:
         """Prepare to meter an attempt that *tariff* bills, and return the request's JSON members.
@@ -226,31 +160,10 @@ class TokenMeter(UsageReader):
     def _is_stalled(self) -> bool:
         return self.is_answering and not self.open_tool_calls
 
-    def _hidden_span_s(self, now: float) -> float:
-        """Return the seconds of possibly hidden reasoning that end at *now* and are not yet in `hidden_s`.
-
-        Silence after the answer's text is a stall. Raw reasoning is timed only in a silence, since some APIs
-        send summaries in the same field.
-        """
-        if self.may_hide_reasoning:
-            return now - self._timed_until
-        silence_s = now - self._last_event_at
-        return silence_s if silence_s >= _SILENCE_S and not self.is_answering else 0.0
-
     def _hidden_output(self, reply_at: float, until: float) -> int:
         """Estimate the tokens that the API has generated by *until*, and has neither shown nor reported."""
-        first_at = self._first_event_at
-        if first_at is None:
-            hidden_s = until - reply_at if self.may_hide_reasoning else 0.0
-        else:
-            hidden_s = self.hidden_s + self._hidden_span_s(until)
-            if self.tokens is None or not self.tokens[1]:
-                hidden_s += first_at - reply_at
-            # An API may hold back a tool's argument until it is complete. Once it arrives, it is counted.
-            silence_s = until - self._last_event_at
-            if self.open_tool_calls and self.is_answering and silence_s >= _SILENCE_S:
-                hidden_s += silence_s
-        timed = int(hidden_s * median_high(self._paces or [_TOKENS_PER_S])) * self._answers
+        pace = median_high(self._paces or [_TOKENS_PER_S])
+        timed = int(self.hidden_seconds(reply_at, until) * pace) * self._answers
         return max(0, timed - self.summary_bytes // self.bytes_per_token)  # a summary is counted as seen
 
     def _unreported_answer(self, exchange: Exchange, until: float) -> Tokens:
@@ -333,9 +246,10 @@ class TokenMeter(UsageReader):
             return used
         if tokens is not None:
             seconds = (exchange.ended_at or 0.0) - self._sent_at
-            is_sample = self._answers == 1 and tokens[1] >= _LEAST_SAMPLE and seconds >= _LEAST_SAMPLE_S
+            is_sample = self._answers == 1 and tokens[1] >= _LEAST_SAMPLE and seconds >= LEAST_SAMPLE_S
             if self._paces is not None and is_sample and not self.has_failed:
-                self._paces.append(self._pace(tokens[1], seconds))
+                self.pace = self.pace_of(tokens[1], seconds)
+                self._paces.append(self.pace)
             self.estimated = 0 if tokens[0] else self._prompt, output or 0
             if self.is_batch:
                 self.estimated = self._rest_of_batch(tokens)

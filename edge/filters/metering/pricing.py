@@ -20,7 +20,8 @@ from edge.filters.metering.media import (
     with_media_parts,
 )
 from edge.filters.metering.meter import TokenMeter
-from edge.money.prices.price_list import SPECIAL_TIERS, TEXT_UNITS, PriceList
+from edge.money.prices.price_list import SPECIAL_TIERS, PriceList
+from edge.money.prices.sent_names import Naming
 from edge.money.prices.units import TOOL_CALLS, Tier, Units, read_report, within_totals
 from edge.money.storage.charges import Basis, Charge
 from edge.money.tenant_spend import SpendCounter
@@ -62,7 +63,11 @@ def running_charge(exchange: Exchange, meter: TokenMeter, prices: PriceList, wal
 
 
 def final_charges(
-    meter: TokenMeter, prices: PriceList, wall: float, cached_share: float = 0.0
+    meter: TokenMeter,
+    prices: PriceList,
+    wall: float,
+    cached_share: float = 0.0,
+    naming: Naming = Naming.USUAL,
 ) -> dict[Basis, Charge]:
     """Price an ended request, and return its charges by basis, such as reported or estimated usage.
 
@@ -70,6 +75,7 @@ def final_charges(
 
     Args:
         cached_share: The part of an estimated prompt that the API probably had in its cache.
+        naming: How the name that was sent bears on *prices*.
     """
     reported = _with_cache(meter, meter.tokens or (0, 0))
     estimated = Charge(*meter.estimated, cache_read_tokens=int(meter.estimated[0] * cached_share))
@@ -82,7 +88,7 @@ def final_charges(
     request = meter.request_cost
     report = read_report(meter.report_texts, meter.path, prices.listing)
     tier = request.tier | report.tier
-    report.units = within_totals(report.units, _units_of(reported))
+    report.units = within_totals(report.units, reported.units)
     cost = prices.cost(with_media_parts(report.units, meter.path, request), tier, wall)
     reported.usd = cost.usd
 
@@ -97,6 +103,7 @@ def final_charges(
     if has_unseen_calls and "requests" in prices.rates(0, wall).per_unit:  # that fee covers them
         has_unseen_calls = False
     lacks_rate = not cost.is_complete or (meter.has_other_model and cost.usd > 0)
+    lacks_rate |= naming is Naming.UNPRICED
     if meter.is_unanswered:  # what it did report is exact
         estimated.unpriced_requests = 1
     elif lacks_rate or has_unseen_calls or is_unreported_image:
@@ -106,6 +113,7 @@ def final_charges(
     text_usd = reported.usd_at(text_price) + estimated.usd_at(text_price)
     is_long = text_price != prices.rates(0, wall).text  # daily totals would not show it
     is_detailed = is_long or _has_details(meter, report.units, tier) or not math.isclose(cost.usd, text_usd)
+    is_detailed |= naming is not Naming.USUAL  # so that `reprice` does not apply the usual prices
     charges = {Basis.DETAILED_ESTIMATE if is_detailed else Basis.ESTIMATE: estimated}
     if meter.reported_usd is None:
         charges[Basis.DETAILED if is_detailed else Basis.TOKENS] = reported
@@ -145,7 +153,7 @@ def _unreported_units(meter: TokenMeter, estimated: Charge, reported: Units) -> 
         estimated.output_tokens = int(units["output_tokens"])
     elif request.wants_audio:
         units["output_audio_tokens"] = estimated.output_tokens
-    return units | _units_of(estimated)
+    return units | estimated.units
 
 
 def _hides_tool_calls(meter: TokenMeter, units: Units) -> bool:
@@ -179,10 +187,6 @@ def _context_tokens(prices: PriceList) -> int:
     if prices.listing is None or prices.long_context_starts:
         return _LARGEST_CONTEXT
     return prices.listing.info.context_window or _LARGEST_CONTEXT
-
-
-def _units_of(charge: Charge) -> Units:
-    return {unit: getattr(charge, f"{name}_tokens") for name, unit in TEXT_UNITS.items()}
 
 
 def _with_cache(meter: TokenMeter, tokens: Tokens) -> Charge:

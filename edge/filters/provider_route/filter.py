@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 from urllib.parse import quote
 
+from edge.billing import SENT_MODEL
 from edge.chain import Exchange, Reply, Request, Response, Traits, refuse
 from edge.filters.context import FilterContext, GeneratedRouting
 from edge.filters.hop_headers import (
@@ -221,6 +222,9 @@ class ProviderRoute(_FilterMetadata):
         reply.remove(spending_refusal.HEADER)
         if reply.local and exchange.spending_stop is not None:
             reply.set(spending_refusal.HEADER, spending_refusal.write_refusal(exchange.spending_stop))
+        reply.remove(SENT_MODEL)
+        if sent := self.bills.name_to_report(exchange):
+            reply.set(SENT_MODEL, quote(sent).encode())
         if self.bills.bills_whole(exchange):
             reply.set(BILLS_WHOLE, b"1")
         if exchange.fault is not None and exchange.fault.cause is Cause.FROZEN:

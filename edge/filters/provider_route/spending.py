@@ -22,7 +22,9 @@ _ADVICE: Final = (
     "add `- {filter: usage, file: usage/provider.usage.db, priced_only: true}` after provider_route; in the "
     "chart, set persistence.enabled, and replicas: 1 or config.store"
 )
-_NO_PRICE: Final = "it has no listed price: give it `prices`, with inputPrice and outputPrice or listedAs"
+_NO_PRICE: Final = (
+    "it has no listed price: give it `model`, or `prices` with inputPrice and outputPrice or listedAs"
+)
 
 
 class BackendBills:
@@ -43,8 +45,10 @@ class BackendBills:
         keepers = [
             each for each in pricing_filters(exchange, exchange.configuration) if each.keeps_provider_caps
         ]
-        if any(key in each.book.declared for each in keepers):
-            return None
+        for keeper in keepers:
+            tariff = keeper.book.declared.get(key)
+            if tariff is not None and (tariff.prices.is_known or tariff.other_names or tariff.source):
+                return None
         if key not in self._explained:
             self._explained.add(key)
             advice = _NO_PRICE if keepers else _ADVICE
@@ -52,6 +56,12 @@ class BackendBills:
                 "a capped API is not served", extra={"cluster": cluster, "model": key[1], "note": advice}
             )
         return exchange.skip_paid_api(Cause.SPENDING_UNSAVED, _UNENFORCED)
+
+    def name_to_report(self, exchange: Exchange) -> str:
+        """Return the model's name at the backend, by which the edge books it, or "" if that cannot matter."""
+        if exchange.sent_model or exchange.cluster not in self._stated:
+            return exchange.sent_model
+        return exchange.model or ""
 
     def bills_whole(self, exchange: Exchange) -> bool:
         """Return whether the edge should read the stream to its end if its client leaves.
@@ -64,4 +74,6 @@ class BackendBills:
         stated, cluster = self._stated.get(exchange.cluster or ""), self._clusters.get(exchange.cluster or "")
         if stated is not None and stated.read_after_hang_up is not None:
             return stated.read_after_hang_up
-        return cluster is not None and bills_whole_streams(cluster.url, (exchange.model or "",))
+        return cluster is not None and bills_whole_streams(
+            cluster.url, (exchange.sent_model or exchange.model or "",)
+        )

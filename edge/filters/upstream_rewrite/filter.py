@@ -51,6 +51,11 @@ class UpstreamRewrite:
         rule = self._rule_for(exchange)
         return [] if rule is None else list(self._kept_headers.get(rule.name, ()))
 
+    def sent_name(self, exchange: Exchange) -> str | None:
+        """Return the name that this filter would give the request's model, so that `usage` can price it."""
+        rule = self._rule_for(exchange)
+        return None if rule is None else rule.models.get(exchange.model or "")
+
     def _rule_for(self, exchange: Exchange) -> ClusterRewrite | None:
         for name in exchange.cluster_names:
             if name in self._rules:
@@ -91,4 +96,7 @@ class UpstreamRewrite:
             why = "This gateway cannot retrieve a background response. Remove 'background'."
             return refuse(exchange, 400, "invalid_body", why, param="background")
         model = rule.models.get(exchange.model or "")
-        return None if model is None else replace_model_or_refuse(exchange, model)
+        if model is None:
+            return None
+        exchange.sent_model = model
+        return replace_model_or_refuse(exchange, model)

@@ -32,7 +32,7 @@ class ClusterRewrite(StrictModel):
     name: the cluster.
     strip_prefix: removed from the start of the path; a path without it gets 404.
     add_prefix: put before the remaining path.
-    models: the provider's model name for each name that clients use.
+    models: the provider's model name for each name that clients use. `usage` prices that name.
     query: replaces the request's query, such as Azure's `api-version=2024-10-21`.
     params: changes to the body for each model name that clients use, or `*` for all others.
     keep_headers: the only request headers to pass on; all if unset. `credential_inject` must come later.

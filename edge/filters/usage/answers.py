@@ -49,6 +49,20 @@ NO_PRICE: Final = LocalFault(
     "This model's paid API has no price, so your budget cannot count it. Ask the operator to set one.",
     may_retry=False,
 )
+NO_PRICE_FOR_NAME: Final = LocalFault(
+    503,
+    _CAP,
+    "This request's model has no price under the name that upstream_rewrite gives it, so a spending cap "
+    "cannot count it. Ask the operator to set its inputPrice and outputPrice.",
+    may_retry=False,
+)
+NO_CACHE_PRICE: Final = LocalFault(
+    503,
+    _CAP,
+    "This model has no price for cached prompts, so a spending limit cannot count them. Ask the operator to "
+    "add `cache_read_price: USD` to its spending, per million tokens.",
+    may_retry=False,
+)
 NO_RERANKING_PRICE: Final = LocalFault(
     503,
     _CAP,

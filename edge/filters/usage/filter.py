@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import ClassVar, Final
 
-from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, recheck, refuse
+from edge.chain import WAIT, Chain, Exchange, Reply, Response, Step, Traits, recheck, refuse
 from edge.filters.background import asks_for_background
 from edge.filters.context import FilterContext
 from edge.filters.hop_headers import BILLS_WHOLE
@@ -26,8 +26,10 @@ from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd,
 from edge.filters.secret_reader import FilterConfigError
 from edge.filters.usage.answers import (
     NO_BACKGROUND,
+    NO_CACHE_PRICE,
     NO_OUTPUT_PRICE,
     NO_PRICE,
+    NO_PRICE_FOR_NAME,
     NO_RERANKING_PRICE,
     TRANSIENT_REFUSALS,
     refusal_at_cap,
@@ -43,8 +45,10 @@ from edge.money.caps import Admission, Claim, reached_caps
 from edge.money.periods import day_of, first_of_month
 from edge.money.prices.price_list import PriceList
 from edge.money.prices.pricebook import PriceBook, Pricing, Terms
+from edge.money.prices.sent_names import Naming
 from edge.money.prices.tariffs import ANY_EXTERNAL, PROBES, UNPRICED, Payee, Tariff, upstream_name
 from edge.money.storage.charges import Basis, Charge
+from edge.money.storage.paces import read_paces
 from edge.money.storage.usage_file import Amounts, UsageFileError, UsageKey, is_writable, read_cost_reporters
 from edge.money.tenant_spend import SpendCounter
 from edge.money.transaction import CommitResult
@@ -96,7 +100,8 @@ class Usage(_FilterMetadata):
         self.spend: SpendCounter | None = None
         self.wall = wall
         self._asked = frozenset(options.request_usage)
-        self._budgets = read_budgets(options)
+        self.budgets = read_budgets(options)
+        self._has_conditional_names = any(tariff.other_names for tariff in book.all_tariffs())
         self._spend_path = (options.spend_path or "").encode()
         self._spend_answers: dict[Exchange, Response] = {}
 
@@ -116,7 +121,8 @@ class Usage(_FilterMetadata):
         open_journal = partial(_open_journal, file, context.wall())
         journal = context.state.get_or_create(f"usage:{file}", Journal, open_journal)
         generated = context.topology.upstreams.values() if context.topology else ()
-        usage = cls(options, journal, context.wall, read_price_book(options, context.clusters, generated))
+        book = read_price_book(options, context.clusters, generated, context.renames)
+        usage = cls(options, journal, context.wall, book)
         usage.path = context.path
         if has_prices or usage.book.declared:
             usage.spend = context.spend_counter()
@@ -132,7 +138,7 @@ class Usage(_FilterMetadata):
         for tariff in (*self.book.configured.values(), *declared):
             if tariff.has_cap or (tariff.prices.is_known and not tariff.prices.is_free(self.wall())):
                 return True
-        return self._budgets.are_set
+        return self.budgets.are_set
 
     def on_head(self, exchange: Exchange) -> Response | None:
         """Answer a GET of `spend_path` with the tenant's spend.
@@ -154,7 +160,7 @@ class Usage(_FilterMetadata):
             why = "Spending cannot be read. Try again later."
             answer = refuse(exchange, 503, "upstream_spending_unsaved", why, retry_after_s=1)
         else:
-            answer = spend_response(tenant, self._budgets.of(tenant), statement, self.wall())
+            answer = spend_response(tenant, self.budgets.of(tenant), statement, self.wall())
         self._spend_answers[exchange] = answer
         exchange.retry_head()
         del self._spend_answers[exchange]
@@ -179,11 +185,7 @@ class Usage(_FilterMetadata):
             exchange.usage = meter
         meter.is_priced_upstream = meter.is_billed_whole = exchange.outlives_client = False
         meter.is_free_upstream = terms.pricing is Pricing.FREE
-        if (
-            terms.escapes_budgets
-            and not exchange.is_probe
-            and self._budgets.of(exchange.tenant or "").has_cap
-        ):
+        if terms.escapes_budgets and not exchange.is_probe and self.budgets.of(exchange.tenant or "").has_cap:
             return exchange.skip_paid_api(Cause.SPENDING_CAP, NO_PRICE)
         may_pay = (terms.tariff is not None or exchange.is_external) and not meter.is_free_upstream
         if may_pay and not self.options.allow_background and asks_for_background(exchange.request):
@@ -200,17 +202,43 @@ class Usage(_FilterMetadata):
             cluster, stable_id = exchange.cluster or "", exchange.candidate or ""
             route = Candidate(INFERENCE_MODEL, model, "", cluster, stable_id, external=exchange.is_external)
         quotas = meter.quota_prices if isinstance(meter, TokenMeter) else ()
-        return self.book.terms(route, model, quotas)
+        sent_as = self._name_to_send(exchange) if self._has_conditional_names else None
+        return self.book.terms(route, model, quotas, sent_as)
+
+    def _name_to_send(self, exchange: Exchange) -> str:
+        """Return the name that the request's model will have after the later filters, if they rename it."""
+        name = exchange.sent_model
+        for step in self._later_steps(exchange):
+            sent_name = getattr(step.filter, "sent_name", None)  # filters do not import each other
+            if sent_name is not None and (step.applies is None or step.applies(exchange)):
+                name = sent_name(exchange) or name
+        return name
+
+    def _later_steps(self, exchange: Exchange) -> tuple[Step, ...]:
+        for chain in (exchange.configuration, exchange.configuration.in_force()):
+            steps = chain.steps if isinstance(chain, Chain) else ()
+            for at, step in enumerate(steps):
+                if step.filter is self:
+                    return steps[at + 1 :]
+        return ()
 
     def is_closed_at(self, route: Candidate, tenant: str) -> bool:
         terms = self.book.terms(route, route.name)
-        tariff, has_budget = terms.tariff, self._budgets.of(tenant).has_cap
+        tariff, has_budget = terms.tariff, self.budgets.of(tenant).has_cap
         if tariff is None or not terms.is_metered or (terms.escapes_budgets and has_budget):
             return terms.escapes_budgets and has_budget
         if has_budget:
             self.journal.refresh_spend(tenant)
         caps = tariff.shared_caps() if terms.pricing is Pricing.FREE else tariff.caps_for(tenant)
+        if tariff.lacks_cache_price and any(each.has_cap for each in caps.values()):
+            return True
         return bool(reached_caps(caps, self.journal.known_spend))
+
+    def needs_store_at(self, route: Candidate, tenant: str) -> bool:
+        terms = self.book.terms(route, route.name)
+        if terms.tariff is None or not terms.is_metered or terms.pricing is Pricing.FREE:
+            return False
+        return any(caps.has_cap for caps in terms.tariff.caps_for(tenant).values())
 
     def _ask_for_usage(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> None:
         """Change the request so that the upstream's answer reports its usage in a readable form."""
@@ -252,6 +280,10 @@ class Usage(_FilterMetadata):
         is_uncounted = not (tariff.prices_reranking or meter.is_free_upstream)
         if claim.is_limited and is_uncounted and meter.path.endswith(_RERANKING):
             return exchange.skip_paid_api(Cause.SPENDING_CAP, NO_RERANKING_PRICE)
+        if claim.is_limited and meter.has_output and tariff.lacks_cache_price:
+            return exchange.skip_paid_api(Cause.SPENDING_CAP, NO_CACHE_PRICE)
+        if not (tariff.prices.is_known or tariff.source) and tariff.account_caps.has_cap:
+            return exchange.skip_paid_api(Cause.SPENDING_CAP, NO_PRICE_FOR_NAME)
         if self.journal.is_capped(claim):
             return self._refuse_at_cap(exchange, claim)
         self.journal.begin(exchange, terms)
@@ -292,8 +324,9 @@ class Usage(_FilterMetadata):
 
     def _send(self, exchange: Exchange, meter: TokenMeter, terms: Terms, claim: Claim | None = None) -> None:
         exchange.outlives_client = terms.reads_stream_on if meter.streams else terms.reads_body_on
-        if terms.pricing is Pricing.PRICED and (claim is not None or exchange.route is not None):
-            meter.begin_timing(exchange.clock(), self.journal.paces[exchange.cluster, exchange.model])
+        is_priced = terms.pricing is Pricing.PRICED or (terms.tariff is not None and terms.tariff.awaits_name)
+        if is_priced and (claim is not None or exchange.route is not None):
+            meter.begin_timing(exchange.clock(), self.journal.paces[_upstream_of(exchange)])
         if claim is not None:
             self.journal.run(exchange, claim, partial(self._running_charge, exchange, meter, claim.tariff))
 
@@ -350,7 +383,7 @@ class Usage(_FilterMetadata):
         meter, known = exchange.usage, self.journal.hops_billing_whole
         if not (bills_whole or known) or not isinstance(meter, TokenMeter) or not meter.streams:
             return
-        hop = (exchange.cluster or "", exchange.model or "")
+        hop = _upstream_of(exchange)
         if bills_whole:
             known.add(hop)
         else:
@@ -363,7 +396,7 @@ class Usage(_FilterMetadata):
     def on_end(self, exchange: Exchange) -> None:
         self.journal.usage_requests.end_attempt(exchange)
         meter = exchange.usage
-        terms = self.journal.release(exchange)
+        terms = self.journal.end(exchange)
         if terms is None or not isinstance(meter, TokenMeter):
             return
         tokens = meter.settle(exchange)
@@ -371,13 +404,16 @@ class Usage(_FilterMetadata):
             return
         amounts = Amounts(1, tokens[0], tokens[1], meter.cache_read, meter.cache_write, sum(meter.estimated))
         usage_key = self._usage_key(exchange, is_paid=meter.is_paid(exchange.is_external))
-        tariff, prices = terms.tariff, terms.prices
+        if meter.pace is not None:
+            self.journal.note_pace(_upstream_of(exchange))
+        tariff = terms.tariff
+        prices, naming = self._prices_as_sent(exchange, terms)
         cached_share = 0.0 if tariff is None else self._note_prompt(exchange, meter, tariff)
         if prices is None and (usage_key.is_paid or meter.reported_usd is not None):
             prices = _NO_PRICES
         charges: dict[Basis, Charge] = {}
         if prices is not None:
-            charges = final_charges(meter, prices, self.wall(), cached_share)
+            charges = final_charges(meter, prices, self.wall(), cached_share, naming)
             if prices.is_known or meter.reported_usd is not None:
                 meter.usd = total_usd(charges)
         awaits_price = prices is _NO_PRICES and meter.reported_usd is None
@@ -385,6 +421,20 @@ class Usage(_FilterMetadata):
         self.journal.add(usage_key, amounts, tariff, charges, billed_as)
         if self.spend is not None and not exchange.is_probe:
             add_to_spend(meter, usage_key.tenant, self.spend)
+
+    def _prices_as_sent(self, exchange: Exchange, terms: Terms) -> tuple[PriceList | None, Naming]:
+        """Return the prices of an ended attempt, by the name under which its model reached the API."""
+        tariff, name = terms.tariff, exchange.sent_model
+        if tariff is None:
+            return terms.prices, Naming.USUAL
+        if exchange.trusts_unsent:
+            # A request that ends before the provider gateway's headers takes the name of the last answer.
+            known = self.journal.names_at_hops
+            if exchange.observer is not None:
+                known[_upstream_of(exchange)] = name
+            name = known.get(_upstream_of(exchange), name)
+        prices, naming = tariff.prices_as_sent(name)
+        return prices if prices.is_known else terms.prices, naming
 
     def _note_prompt(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> float:
         """Estimate the share of an unreported prompt, from 0 to 1, that the API served from its cache.
@@ -428,6 +478,10 @@ class Usage(_FilterMetadata):
         return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
 
 
+def _upstream_of(exchange: Exchange) -> tuple[str, str]:
+    return exchange.cluster or "", exchange.model or ""
+
+
 def _billed_as(exchange: Exchange, tariff: Tariff | None, *, awaits_price: bool) -> str:
     """Return the name under which the attempt's upstream is recorded in the usage file.
 
@@ -456,6 +510,8 @@ def _open_journal(file: Path | None, wall: float) -> Journal:
             journal.cost_reporters.update(
                 Payee(*row) for row in read_cost_reporters(file, first_of_month(wall))
             )
+            for upstream, paces in read_paces(file).items():
+                journal.paces[upstream].extend(paces)
     except UsageFileError as unusable:
         raise FilterConfigError(str(unusable), "file") from None
     return journal

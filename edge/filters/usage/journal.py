@@ -25,7 +25,6 @@ _STORE_WAIT_S: Final = 5.0  # enough for a restart of the store
 class _Waiter(NamedTuple):
     claim: Claim
     deadline: float
-    store_deadline: float
     go_on: Callable[[Admission], None]
 
 
@@ -54,6 +53,7 @@ class Journal:
     recent_prompts: checksums of the prompts that the upstreams probably have in their prompt caches.
     usage_requests: which upstreams refuse to report usage.
     hops_billing_whole: the clusters and models whose provider gateway has said that they bill whole streams.
+    names_at_hops: by cluster and model, the name that a provider gateway last said that it sent.
     paces: by cluster and model, the tokens a second of the latest whole answers.
     save_soon: asks for a save to the usage file; None until the gateway runs.
     """
@@ -68,11 +68,14 @@ class Journal:
         self.recent_prompts = RecentPrompts()
         self.usage_requests = UsageRequests()
         self.hops_billing_whole: set[tuple[str, str]] = set()
-        self.paces: dict[tuple[str | None, str | None], deque[float]] = defaultdict(lambda: deque(maxlen=9))
+        self.names_at_hops: dict[tuple[str, str], str] = {}
+        self.paces: dict[tuple[str, str], deque[float]] = defaultdict(lambda: deque(maxlen=9))
         self.save_soon: Callable[[], None] | None = None
         self._begun: dict[Exchange, Terms] = {}
         self._waiting: dict[Exchange, _Waiter] = {}
         self._running: dict[Exchange, _Running] = {}
+        self._store_deadlines: dict[Exchange, float] = {}
+        self._unsaved_paces: set[tuple[str, str]] = set()
         self._entries = Entries()
         self._followed: set[str] = set()
         self._to_refresh: set[str] = set()
@@ -116,9 +119,7 @@ class Journal:
         If running requests have reserved the rest of a cap or budget, the claim is tried again at later saves
         instead, until *wait_s* seconds have passed or its tariff has changed. It waits less for a store.
         """
-        now = exchange.clock()
-        store_wait_s = 0 if exchange.spending_stop else min(wait_s, _STORE_WAIT_S)  # once for each request
-        self._waiting[exchange] = _Waiter(claim, now + wait_s, now + store_wait_s, go_on)
+        self._waiting[exchange] = _Waiter(claim, exchange.clock() + wait_s, go_on)
         self._ask_to_save()
 
     def run(self, exchange: Exchange, claim: Claim, estimate: Callable[[], Charge]) -> None:
@@ -147,6 +148,15 @@ class Journal:
         if running is not None and running.charged is not None:
             self._refund(running.claim, running.day, running.charged)
         return self._begun.pop(exchange, None)
+
+    def end(self, exchange: Exchange) -> Terms | None:
+        """Release a request's last attempt, and forget the request."""
+        self._store_deadlines.pop(exchange, None)
+        return self.release(exchange)
+
+    def note_pace(self, upstream: tuple[str, str]) -> None:
+        """Write the `paces` of *upstream* to the usage file at the next save."""
+        self._unsaved_paces.add(upstream)
 
     def add(
         self,
@@ -193,6 +203,7 @@ class Journal:
         self._readers, self._next_readers = self._next_readers, []
         entries, self._entries = self._entries, Entries()
         tenants, self._to_refresh = self._to_refresh, set()
+        paced, self._unsaved_paces = self._unsaved_paces, set()
         return Batch(
             day_of(wall),
             entries,
@@ -200,6 +211,7 @@ class Journal:
             [waiter.claim for waiter in self._waiting.values()],
             {tariff.payee: tariff.account for tariff in self.tariffs},
             frozenset(tenants).union(tenant for tenant, _ in self._readers),
+            {upstream: tuple(self.paces[upstream]) for upstream in paced},
         )
 
     def on_saved(self, statement: CommitResult) -> None:
@@ -217,6 +229,7 @@ class Journal:
         Those paid requests cannot be sent, because a restart would forget their cost.
         """
         self._entries.add(batch.entries)
+        self._unsaved_paces.update(batch.paces)
         self._announce(dict.fromkeys(batch.claims, Admission.UNSAVED))
         self._tell_readers(None)
 
@@ -244,13 +257,22 @@ class Journal:
                     self._refund(claim, self.statement.today, claim.first_charge)
                 continue
             waiter = self._waiting[exchange]
-            deadline = waiter.store_deadline if verdict is Admission.STORE_DOWN else waiter.deadline
-            if verdict in TRY_AGAIN and exchange.clock() < deadline and claim.tariff in self.tariffs:
+            may_wait = verdict in TRY_AGAIN and exchange.clock() < waiter.deadline
+            if may_wait and verdict is Admission.STORE_DOWN:
+                may_wait = self._waits_for_store(exchange)
+            if may_wait and claim.tariff in self.tariffs:
                 continue
             if verdict is Admission.ADMITTED:
                 self._running[exchange] = _Running(claim, self.statement.today, claim.first_charge)
             del self._waiting[exchange]
             waiter.go_on(verdict)
+
+    def _waits_for_store(self, exchange: Exchange) -> bool:
+        """Return whether a request waits on for a store that is down. All its attempts share one wait."""
+        if exchange.can_avoid_store is not None and exchange.can_avoid_store():
+            return False
+        now = exchange.clock()
+        return now < self._store_deadlines.setdefault(exchange, now + _STORE_WAIT_S)
 
     def _refund(self, claim: Claim, day: str, charge: Charge) -> None:
         claim.charge_ahead(self._entries, day, charge, -1)

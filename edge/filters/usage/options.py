@@ -24,7 +24,7 @@ class PaidUpstream(StrictModel):
     output_limit: the `max_tokens` that `upstream_rewrite` sets there, or 0 if it drops it.
     request_usage: ask it for the usage of streams.
     url: the API's URL, by which `genai-prices` knows the vendor. If unset, the cluster's host.
-    sent_as: the model's names at the API, if `upstream_rewrite` renames it.
+    sent_as: the model's names at the API, if something other than `upstream_rewrite` renames it.
     listed_as: the names under which `genai-prices` may list the model, if those are others again.
     billing: `priced` needs typed or listed prices. With `if_listed`, requests are unpriced if there are none.
         With `unknown`, none are looked up, and budgets apply only once the API has reported a cost.

@@ -2,40 +2,49 @@
 
 A provider gateway gets the prices and caps of its backends, and an edge the prices of its clusters. A cap
 covers all models of a backend, so it becomes the cap of an account. A gateway's own options come first.
+
+A model is priced by the name that is sent, so each tariff can also price the model under another name.
 """
 
-from collections import Counter
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
+from functools import lru_cache, partial
+from typing import Final
 
 from msgspec import structs
 
 from edge.config.problems import Path, did_you_mean
-from edge.config.spending import Caps, Spending
-from edge.config.vendors import find_listing
+from edge.config.spending import Caps, Price, Spending
 from edge.filters.secret_reader import FilterConfigError
 from edge.filters.usage.options import Options, PaidUpstream, read_budgets
 from edge.money.prices.price_list import PriceList
 from edge.money.prices.pricebook import PriceBook, Tariffs
+from edge.money.prices.sent_names import UNCHANGED, Renames, SentNames
 from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Tariff, upstream_name
 from edge.wire.pool import Cluster
+from grid.contract.listings import AZURE, as_sent, bills_by_name, find_listing, listing_of
 from grid.contract.spending import BackendSpending, Prices
 from grid.contract.topology import Upstream
-from grid.contract.vendor_urls import vendor_id
+from grid.contract.vendor_urls import is_regional, vendor_id
+
+_NAMES_TO_REMEMBER: Final = 32
 
 
 def read_price_book(
-    options: Options, clusters: Mapping[str, Cluster], generated: Iterable[Upstream]
+    options: Options,
+    clusters: Mapping[str, Cluster],
+    generated: Collection[Upstream],
+    renames: Renames | None = None,
 ) -> PriceBook:
     """Return a `usage` filter's price book. Raises FilterConfigError for an unknown price or account."""
     urls = {name: each.url for name, each in clusters.items()}
+    names = _sent_names(renames or {}, generated)
     book = PriceBook(urls=urls, free_clusters=frozenset(options.free_clusters))
     for at, entry in enumerate(options.upstreams):
-        vendor = vendor_id(entry.url or urls.get(entry.cluster, ""))
-        book.configured[entry.cluster, entry.model] = _tariff(
-            options, entry, vendor, ("upstreams", at, "spending")
-        )
+        key = (entry.cluster, entry.model)
+        url = entry.url or urls.get(entry.cluster, "")
+        book.configured[key] = _configured(options, entry, url, names[key], ("upstreams", at, "spending"))
     described = {each.cluster for each in options.upstreams}
     for model, spending in options.paid.items():
         entry = PaidUpstream.model_construct(
@@ -46,19 +55,61 @@ def read_price_book(
             output_limit=options.output_limits.get(model),
             request_usage=spending.request_usage,
         )
-        book.configured[ANY_EXTERNAL, model] = _tariff(options, entry, "", ("paid", model))
+        path = ("paid", model)
+        book.configured[ANY_EXTERNAL, model] = _configured(options, entry, "", SentNames(), path)
         for cluster, url in urls.items():
             if cluster not in described and vendor_id(url):
-                book.at_vendors[cluster, model] = _tariff(options, entry, vendor_id(url), ("paid", model))
-    return replace(book, declared=_declared_tariffs(options, book.configured, generated))
+                book.at_vendors[cluster, model] = _configured(
+                    options, entry, url, names[cluster, model], path
+                )
+    return replace(book, declared=_declared_tariffs(options, book.configured, generated, names))
 
 
-def _tariff(options: Options, entry: PaidUpstream, vendor: str, path: Path) -> Tariff:
+def _sent_names(renames: Renames, generated: Iterable[Upstream]) -> Renames:
+    """Return the names of every model: those of `upstream_rewrite`, or else the provider's `model`."""
+    names = defaultdict(SentNames, renames)
+    for upstream in generated:
+        for model, sent in upstream.renames:
+            own = names[upstream.name, model]
+            names[upstream.name, model] = SentNames(
+                own.usual or sent, tuple(each or sent for each in own.others)
+            )
+    return names
+
+
+def _configured(options: Options, entry: PaidUpstream, url: str, names: SentNames, path: Path) -> Tariff:
+    """Return the tariff of an *entry* in the filter's options, whose API is at *url*."""
+    tariff = _without_prices(options, entry, vendor_id(url), path)
+
+    @lru_cache(maxsize=_NAMES_TO_REMEMBER)
+    def prices_or_error(name: str) -> PriceList:
+        return find_prices(entry, url, path, sent=name, is_limited=tariff.has_cap)
+
+    @lru_cache(maxsize=_NAMES_TO_REMEMBER)
+    def prices_by_name(name: str) -> PriceList:
+        try:
+            return prices_or_error(name)
+        except FilterConfigError:
+            return PriceList({})
+
+    for name in names.others:
+        prices_or_error(name)
+    return replace(
+        tariff,
+        prices=prices_or_error(names.usual),
+        names=(*_names_at_api(entry, names.usual), *_stated_names(entry)),
+        prices_by_name=prices_by_name,
+        other_names=names.others,
+        is_limited_by_options=tariff.has_cap,
+    )
+
+
+def _without_prices(options: Options, entry: PaidUpstream, vendor: str, path: Path) -> Tariff:
     account = entry.spending.account
     if account is not None and account not in options.accounts:
         why = f"accounts has no {account!r}{did_you_mean(account, options.accounts)}"
         raise FilterConfigError(why, *path, "account")
-    tariff = Tariff(
+    return Tariff(
         entry.cluster,
         Payee(
             entry.model,
@@ -74,44 +125,59 @@ def _tariff(options: Options, entry: PaidUpstream, vendor: str, path: Path) -> T
         is_known_to_bill=entry.billing != "unknown",
         default_params=entry.default_params,
         vendor=vendor,
-        names=(*(entry.sent_as or [entry.model]), *_stated_names(entry)),
         url=entry.url or "",
         source=path,
     )
-    # A provider's cap or a grid's budget may be kept at another gateway, so declared prices have no path.
-    return replace(tariff, prices=find_prices(entry, vendor, path, is_limited=tariff.has_cap or not path))
 
 
 def _stated_names(entry: PaidUpstream) -> list[str]:
     return [entry.spending.listed_as] if entry.spending.listed_as else entry.listed_as
 
 
-def find_prices(entry: PaidUpstream, vendor: str, path: Path = (), *, is_limited: bool = False) -> PriceList:
-    """Return the prices that *entry* types, completed by the listed ones. Raises FilterConfigError."""
-    spending, stated = entry.spending, _stated_names(entry)
-    typed, names = spending.typed_prices, stated or entry.sent_as or [entry.model]
+def _names_at_api(entry: PaidUpstream, sent: str) -> list[str]:
+    """Return the model's names at its API, given the one that was *sent* in place of the client's, if any."""
+    if sent and sent not in entry.sent_as:
+        return [sent, *entry.sent_as]
+    return entry.sent_as or [entry.model]
+
+
+def find_prices(
+    entry: PaidUpstream, url: str, path: Path = (), *, sent: str = UNCHANGED, is_limited: bool = False
+) -> PriceList:
+    """Return the prices that *entry* types, completed by those listed for *url*. Raises FilterConfigError."""
+    vendor, spending, stated = vendor_id(url), entry.spending, _stated_names(entry)
+    typed, names = spending.typed_prices, _names_at_api(entry, sent)
+    # An entry with its own `url` may stand for another gateway, which renames the model unseen.
+    is_name_known = bool(sent or entry.sent_as) or entry.url is None
+    if stated and not (is_name_known and bills_by_name(vendor, names[0])):
+        names = stated
+    look_up = partial(find_listing, names=names, is_regional=is_regional(url))
     if not spending.needs_listing:
         has_listing = (vendor or stated) and (spending.input_price or spending.output_price)
-        return PriceList(typed, find_listing(vendor, names) if has_listing else None)
-    if vendor == "azure" and is_limited and not stated:
+        return PriceList(typed, look_up(vendor) if has_listing else None, bool(vendor))
+    if vendor == AZURE and is_limited and not stated:
         why = (
             "a limit needs the price of this Azure deployment, and its name may be another model's: add "
-            f"`listed_as: {names[0]}` to its spending, with the deployed model's name if that is another"
+            f"`listed_as: {names[0]}` to its spending, with the deployed model's name if that is another. "
+            "Only Global Standard rates are listed, so a Data Zone deployment needs input_price, "
+            "output_price and cache_read_price"
         )
         raise FilterConfigError(why, *path)
-    listing = None if entry.billing == "unknown" else find_listing(vendor, names)
+    listing = None if entry.billing == "unknown" else look_up(vendor)
     if listing is None and entry.billing != "unknown" and entry.url is None:
-        listing = find_listing("", names)  # the cluster's vendor may know the model under another name
+        listing = look_up("")  # the cluster's vendor may resell the model
     if listing is None and "input" not in typed and (entry.billing == "priced" or typed):
         why = (
             f"genai-prices has no price for {names[0]!r}{vendor and f' at {vendor}'}: set input_price and "
             "output_price in spending, in USD per million tokens, or 0 if it is free"
         )
         raise FilterConfigError(why, *path)
-    return PriceList(typed, listing)
+    return PriceList(typed, listing, bool(vendor))
 
 
-def _declared_tariffs(options: Options, configured: Tariffs, upstreams: Iterable[Upstream]) -> Tariffs:
+def _declared_tariffs(
+    options: Options, configured: Tariffs, upstreams: Iterable[Upstream], names: Renames
+) -> Tariffs:
     declaring = [upstream for upstream in upstreams if upstream.prices]
     users = Counter((_api_name(each), prices.model) for each in declaring for prices in each.prices)
     tariffs: Tariffs = {}
@@ -122,8 +188,12 @@ def _declared_tariffs(options: Options, configured: Tariffs, upstreams: Iterable
             own = configured.get(key)
             # Two providers of one model and key each have their own cap, so their spend must stay apart.
             name = api if users[api, prices.model] == 1 else f"{api} {upstream.name}"
-            tariff = own or _declared(options, upstream.name, prices, upstream_name(name, prices.model))
-            if tariff is None or tariff.account:  # a tariff has only one account
+            tariff = own or _declared(
+                options, upstream, prices, names[key], upstream_name(name, prices.model)
+            )
+            if tariff.account:  # a tariff has only one account
+                continue
+            if not (tariff.prices.is_known or upstream.spending) and upstream.name in options.free_clusters:
                 continue
             if upstream.spending is not None:
                 tariffs[key] = _capped(tariff, upstream.spending)
@@ -147,18 +217,42 @@ def _api_name(upstream: Upstream) -> str:
     return name if credential is None else f"{name} {credential.secret}/{credential.key}"
 
 
-def _declared(options: Options, cluster: str, prices: Prices, billed_as: str) -> Tariff | None:
-    """Return the tariff of a model in the topology, or None if its price is neither typed nor listed."""
-    typed = structs.asdict(prices)
-    model, vendor = typed.pop("model"), typed.pop("vendor")
-    choices = [Spending()] if typed.pop("prefers_listing") else []
-    for spending in (*choices, Spending.model_construct(**typed)):
-        entry = PaidUpstream.model_construct(
-            cluster=cluster, model=model, spending=spending, billed_as=billed_as, url=""
-        )
-        with suppress(FilterConfigError):
-            return _tariff(options, entry, vendor, ())
-    return None
+def _declared(
+    options: Options, upstream: Upstream, prices: Prices, names: SentNames, billed_as: str
+) -> Tariff:
+    """Return the tariff of a model in the topology. Its prices are unknown if neither typed nor listed."""
+    stated = {name: getattr(prices, name) for name in Spending.model_fields if hasattr(prices, name)}
+    entry = PaidUpstream.model_construct(
+        cluster=upstream.name,
+        model=prices.model,
+        spending=Spending.model_construct(**stated),
+        billed_as=billed_as,
+    )
+    prices_by_name = lru_cache(maxsize=_NAMES_TO_REMEMBER)(partial(_declared_prices, upstream, prices))
+    return replace(
+        _without_prices(options, entry, prices.vendor, ()),
+        prices=prices_by_name(names.usual),
+        names=(names.usual or prices.model, *_stated_names(entry)),
+        prices_by_name=prices_by_name,
+        other_names=names.others,
+        is_behind_gateway=upstream.provider_hop,
+    )
+
+
+def _declared_prices(upstream: Upstream, prices: Prices, sent: str) -> PriceList:
+    """Return the price list of a declared model, given the name that is *sent* in place of the client's."""
+    # Until a provider gateway has named the model, `listed_as` says more about it than the client's name.
+    if sent or not upstream.provider_hop or prices.prefers_listing:
+        if sent != prices.listed_as and (prices.model, prices.listed_as) in upstream.renames:
+            prices = structs.replace(prices, listed_as=None)  # `upstream_rewrite` has overridden `model`
+        prices = as_sent(prices, sent or prices.model)
+    listing = listing_of(prices)
+    if listing is None and prices.input_price is None:
+        return PriceList({})
+    typed = {name: getattr(prices, f"{name}_price") for name in Price.model_fields}
+    return PriceList(
+        {name: usd for name, usd in typed.items() if usd is not None}, listing, bool(prices.vendor)
+    )
 
 
 def _capped(tariff: Tariff, stated: BackendSpending) -> Tariff:

@@ -9,7 +9,7 @@ A correction is one transaction, so a gateway may be running meanwhile. It block
 import calendar
 import secrets
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -65,18 +65,18 @@ class Correction(NamedTuple):
     elsewhere_usd: float = 0.0
 
 
-def at_prices(prices: Mapping[Payee, PriceList]) -> Rule:
+def at_prices(prices: Mapping[Payee, PriceList], renamed: Collection[Payee] = ()) -> Rule:
     """Return a correction rule that recomputes the cost of a day's charges from their tokens, at *prices*.
 
     The rule keeps the costs that an API reported, and skips charges that need details which the usage file
     lacks, such as media. It raises UsageFileError if it cannot tell which prices applied, as when they depend
-    on the hour.
+    on the hour. The *renamed* upstreams may have booked a detailed charge at the prices of another name.
     """
 
     def recompute_all(charges: Charges) -> Charges:
         corrected = {}
         for key, charge in charges.items():
-            recomputed = _recompute(key, charge, prices)
+            recomputed = _recompute(key, charge, prices, renamed)
             if recomputed is not None:
                 corrected[key] = recomputed
         return corrected
@@ -84,7 +84,9 @@ def at_prices(prices: Mapping[Payee, PriceList]) -> Rule:
     return recompute_all
 
 
-def _recompute(key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceList]) -> Charge | None:
+def _recompute(
+    key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceList], renamed: Collection[Payee]
+) -> Charge | None:
     """Return *charge* with its USD recomputed at the configured prices, or None if it cannot be.
 
     A cost that the API reported is returned unchanged. Raises UsageFileError if the day can only be corrected
@@ -110,13 +112,13 @@ def _recompute(key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceL
     midnight = calendar.timegm(time.strptime(day, "%Y-%m-%d"))
     rates = prices.rates(0, midnight)
     needs_details = key.basis not in _PLAIN_TEXT or not _UNRECORDED_UNITS.isdisjoint(rates.per_unit)
-    if not prices.is_known or (needs_details and prices.listing is not None):
+    if not prices.is_known or (needs_details and (prices.listing is not None or payees[0] in renamed)):
         return None
     if rates != prices.rates(charge.input_tokens, midnight) and _may_hide_long_prompts(charge, prices):
         raise _needs_total(f"long prompts cost more at {model!r}, and the file does not say which were long")
     if any(rates != prices.rates(0, midnight + offset) for offset in _HALF_HOURS_S):
         raise _needs_total(f"the prices of {model!r} depend on the hour, which the file does not keep")
-    lacks_rate = charge.long_cache_write_tokens > 0 and not prices.covers_long_writes(rates)
+    lacks_rate = not prices.is_free(midnight) and not prices.covers_caches(charge.units, rates)
     unpriced_requests = charge.unpriced_requests if needs_details or lacks_rate else 0
     return replace(charge, usd=charge.usd_at(rates.text), unpriced_requests=unpriced_requests)
 

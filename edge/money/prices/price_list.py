@@ -14,8 +14,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from edge.config.spending import Price
-from edge.config.vendors import Listing
 from edge.money.prices.units import TOOL_CALLS, Tier, Units
+from grid.contract.listings import Listing, price_tables
 
 if TYPE_CHECKING:
     from genai_prices.types import ModelPrice
@@ -71,10 +71,12 @@ class PriceList:
         typed: The prices in the configuration, under the names of `Price`. Each replaces one standard rate,
             and scales that rate for long prompts and other tiers.
         listing: The published prices; None if there are none.
+        is_at_vendor: True at a known vendor, which may have its own rates for caches and tiers.
     """
 
     typed: dict[str, float]
     listing: Listing | None = None
+    is_at_vendor: bool = False
     _cache: dict[object, Rates] = field(default_factory=dict, init=False, compare=False, repr=False)
 
     @property
@@ -130,11 +132,8 @@ class PriceList:
         """The lengths of prompt above which a published price changes, at any date and in any tier."""
         if self.listing is None:
             return []
-        info = self.listing.info
-        tables = [each.prices for each in info.prices] if isinstance(info.prices, list) else [info.prices]
-        tables += [variant.prices for variant in info.price_variants or ()]
         starts: set[int] = set()
-        for table in tables:
+        for table in price_tables(self.listing.info):
             for rate in vars(table).values():
                 starts.update(step.start for step in getattr(rate, "tiers", ()))
         return sorted(starts)
@@ -178,32 +177,34 @@ class PriceList:
             return f" (yours times the listed {float(rate) / typed:g})"
         return " (from your input_price)" if "input" in self.typed else " (as input_price)"
 
-    def covers_long_writes(self, rates: Rates) -> bool:
-        """Return whether writes to the one-hour prompt cache have a price in *rates*.
+    def covers_caches(self, units: Units, rates: Rates) -> bool:
+        """Return whether the reads and writes of a prompt cache in *units* have a price in *rates*.
 
-        A configured `cache_write` price covers them too, and so do prices that are entirely configured by
-        hand.
+        At an unknown URL, the input price covers them. A configured `cache_write` price also covers writes to
+        the one-hour cache.
         """
-        return (
-            self.listing is None or "cache_write" in self.typed or "cache_write_1h_tokens" in rates.per_unit
-        )
+        long_writes = units.get("cache_write_1h_tokens", 0)
+        used = {}
+        if self.is_at_vendor and rates.text.input:
+            used["cache_read_tokens"] = units.get("cache_read_tokens", 0)
+            used["cache_write_tokens"] = units.get("cache_write_tokens", 0) - long_writes
+        if (self.is_at_vendor or self.listing is not None) and "cache_write" not in self.typed:
+            used["cache_write_1h_tokens"] = long_writes
+        return all(unit in rates.per_unit for unit, count in used.items() if count > 0)
 
     def _covers(self, units: Units, tier: Tier, rates: Rates) -> bool:
         """Return whether *rates* price enough of the usage in *units* for its cost to count as complete.
 
-        There must be a price for each tool call, for one-hour cache writes and for a special service tier.
+        There must be a price for each tool call, for each use of a cache and for a special service tier.
         There must also be a price per request, or one for a basic unit that was used, such as input tokens.
         """
         if any(unit in units and unit not in rates.per_unit for unit in TOOL_CALLS.values()):
             return False
-        if units.get("cache_write_1h_tokens") and not self.covers_long_writes(rates):
+        if not self.covers_caches(units, rates):
             return False
+        has_tiers = self.is_at_vendor or self.listing is not None
         for name, value in tier.items():
-            if (
-                self.listing is not None
-                and value in SPECIAL_TIERS
-                and (name, value) not in self._listed_tiers
-            ):
+            if has_tiers and value in SPECIAL_TIERS and (name, value) not in self._listed_tiers:
                 return False
         has_priced_work = any(units.get(unit) and unit in rates.per_unit for unit in _BASE_UNITS)
         return has_priced_work or "requests" in rates.per_unit
@@ -228,8 +229,9 @@ class PriceList:
         from genai_prices.data_units import unit_data
 
         when, context = datetime.fromtimestamp(wall, UTC), dict(self._listed_tiers.intersection(tier.items()))
-        table = _rates_for(self.listing.info.get_prices(when, context), prompt_tokens)
-        _apply_typed(self.typed, table, _rates_for(self.listing.info.get_prices(when, {}), 0))
+        info, markup = self.listing.info, self.listing.markup
+        table = _rates_for(info.get_prices(when, context), prompt_tokens, markup)
+        _apply_typed(self.typed, table, _rates_for(info.get_prices(when, {}), 0, markup))
         per_unit = {}
         for unit, definition in unit_data.items():
             rate = table.get(definition.get("price_key", unit))
@@ -260,7 +262,7 @@ def _apply_typed(typed: dict[str, float], table: dict[str, Decimal], standard: d
         table.setdefault("cache_write_mtok", table.get("input_mtok", Decimal()))
 
 
-def _rates_for(prices: ModelPrice, prompt_tokens: int) -> dict[str, Decimal]:
+def _rates_for(prices: ModelPrice, prompt_tokens: int, markup: Decimal) -> dict[str, Decimal]:
     """Return the rates for a prompt of this length. Past a threshold, all tokens cost the higher rate."""
     table = {}
     for key, rate in vars(prices).items():
@@ -269,7 +271,7 @@ def _rates_for(prices: ModelPrice, prompt_tokens: int) -> dict[str, Decimal]:
         elif rate is not None:
             reached = [step.price for step in rate.tiers if prompt_tokens > step.start]
             table[key] = reached[-1] if reached else rate.base
-    return table
+    return {key: rate * markup if key.endswith("_mtok") else rate for key, rate in table.items()}
 
 
 def _published_usd(listing: Listing, rates: Rates, counts: Units) -> float:

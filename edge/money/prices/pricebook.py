@@ -87,7 +87,8 @@ class PriceBook:
     hops_billing_whole: set[tuple[str, str]] = field(default_factory=set)
 
     def all_tariffs(self) -> list[Tariff]:
-        return [*(self.configured | self.declared).values(), *self.at_vendors.values()]
+        usual = [*(self.configured | self.declared).values(), *self.at_vendors.values()]
+        return usual + [tariff.for_name(name) for tariff in usual for name in tariff.other_names]
 
     def tariff_of(self, route: Candidate, model: str) -> Tariff | None:
         """Return the prices and caps of *model* at *route*, or None if it has none."""
@@ -111,9 +112,16 @@ class PriceBook:
         reporters = {each for each in self.cost_reporters if each.model == tariff.payee.model}
         return bool(reporters and reporters.difference(each.payee for each in self.configured.values()))
 
-    def terms(self, route: Candidate, model: str, quotas: Sequence[ModelPrices] = ()) -> Terms:
-        """Return the terms of an attempt for *model* at *route*, under the *quotas* that it has passed."""
+    def terms(
+        self, route: Candidate, model: str, quotas: Sequence[ModelPrices] = (), sent_as: str | None = None
+    ) -> Terms:
+        """Return the terms of an attempt for *model* at *route*, under the *quotas* that it has passed.
+
+        *sent_as* is the name that `upstream_rewrite` will give the model, if that depends on the request.
+        """
         tariff = self.tariff_of(route, model)
+        if tariff is not None and sent_as is not None:
+            tariff = tariff.for_name(sent_as)
         prices = last_prices(quotas, model) if quotas else None
         has_reported = has_own_prices = is_metered = False
         stated = None
@@ -134,7 +142,7 @@ class PriceBook:
             # A quota's price of 0 does not cover an API, which may have reported a cost elsewhere.
             may_bill = route.external or any(route.stable_id in each.cost_reporters for each in quotas)
             pricing = Pricing.FREE if has_prices and not (may_bill or is_metered) else Pricing.UNKNOWN
-        is_priced = pricing is Pricing.PRICED
+        is_priced = pricing is Pricing.PRICED or (tariff is not None and tariff.awaits_name)
         return Terms(
             tariff,
             prices,
@@ -163,3 +171,6 @@ class PricingFilter(Protocol):
 
     def is_closed_at(self, route: Candidate, tenant: str) -> bool:
         """Return whether a cap or *tenant*'s budget at *route* was used up when last read."""
+
+    def needs_store_at(self, route: Candidate, tenant: str) -> bool:
+        """Return whether a request of *tenant* at *route* must reserve money under a limit."""

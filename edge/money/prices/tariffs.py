@@ -1,12 +1,14 @@
 """Each paid upstream's price and caps, and the name under which its spend is kept."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
 from typing import Final, Literal, NamedTuple
 
 from edge.config.problems import Path
 from edge.config.spending import Caps, Spending, limits_anyone
 from edge.money.prices.price_list import PriceList
+from edge.money.prices.sent_names import Naming
+from grid.contract.listings import lacks_cache_price
 from grid.contract.names import limited_name
 
 ANY_EXTERNAL: Final = ""
@@ -105,7 +107,12 @@ class Tariff:
         vendor: The ID in `genai-prices` of the vendor at the upstream's URL; empty if it is unknown.
         names: The model's names at the vendor.
         url: The API's URL, if the configuration states it.
-        source: Where the configuration has these prices, for messages.
+        source: Where the configuration has these prices, for messages. Empty if a provider declares them.
+        prices_by_name: Returns the prices of a request that is sent under a name; None if names do not count.
+        other_names: The names that this gateway sends only under `conditions`.
+        is_for_other_name: True if `prices` are those of one of these names.
+        is_behind_gateway: True if a provider gateway sends the request on, and may rename the model.
+        is_limited_by_options: True if the gateway's own options state both the prices and a limit.
     """
 
     cluster: str
@@ -123,6 +130,44 @@ class Tariff:
     names: tuple[str, ...] = ()
     url: str = ""
     source: Path = field(default=(), compare=False)
+    prices_by_name: Callable[[str], PriceList] | None = field(default=None, compare=False, repr=False)
+    other_names: tuple[str, ...] = ()
+    is_for_other_name: bool = False
+    is_behind_gateway: bool = False
+    is_limited_by_options: bool = False
+
+    def for_name(self, name: str) -> Tariff:
+        """Return the tariff of a request that this gateway sends as *name*."""
+        if name not in self.other_names or self.prices_by_name is None:
+            return self
+        names = (name or self.payee.model,)
+        return replace(self, prices=self.prices_by_name(name), names=names, is_for_other_name=True)
+
+    def prices_as_sent(self, name: str) -> tuple[PriceList, Naming]:
+        """Return the prices of a request that reached its API as *name*, and whether they are the usual."""
+        prices = self.prices if self.prices_by_name is None else self.prices_by_name(name)
+        if prices is self.prices or prices == self.prices:
+            return prices, Naming.OTHER if self.is_for_other_name else Naming.USUAL
+        if not prices.is_known or (prices.lacks_output_price and not self.prices.lacks_output_price):
+            return self.prices, Naming.UNPRICED
+        return prices, Naming.OTHER
+
+    @property
+    def may_be_renamed(self) -> bool:
+        """Whether some requests may have been booked at the prices of another name."""
+        return bool(self.other_names) or (self.is_behind_gateway and bool(self.vendor))
+
+    @property
+    def awaits_name(self) -> bool:
+        """Whether only a provider gateway's answer can give the model a price."""
+        return self.is_behind_gateway and not self.prices.is_known
+
+    @property
+    def lacks_cache_price(self) -> bool:
+        """Whether a limit would count cached prompts at the full price. Grid checks its providers itself."""
+        if not self.is_limited_by_options or self.prices.listing is not None:
+            return False
+        return lacks_cache_price(self.vendor, self.spending)
 
     @property
     def prices_reranking(self) -> bool:

@@ -16,7 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from edge.config.params import TIER_PARAMS
-from edge.config.vendors import Listing
+from grid.contract.listings import Listing
 
 type Units = dict[str, float]
 """Usage counts by `genai-prices` unit name, such as `input_tokens` or `web_searches`."""

@@ -8,6 +8,8 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from edge.config.spending import Price
+from edge.money.prices.price_list import TEXT_UNITS
+from edge.money.prices.units import Units
 from edge.money.storage.usage_file import ROUNDING_USD, Amounts, UsageKey, add_rows
 
 if TYPE_CHECKING:
@@ -42,7 +44,7 @@ class Basis(StrEnum):
 
     COST = "cost"  # the API reported the USD
     TOKENS = "tokens"  # the API reported the tokens
-    DETAILED = "detailed"  # the same, with media, a tier, a long prompt or tool calls, which are not kept
+    DETAILED = "detailed"  # the same, with what is not kept: media, a tier, tools, length or a rename
     ESTIMATE = "estimate"  # the gateway estimated the tokens
     DETAILED_ESTIMATE = "detailed_estimate"  # the same, with such details
     RUNNING = "running"  # an estimate for a request that runs, or ran when its gateway was killed
@@ -102,6 +104,11 @@ class Charge:
         """The input, output, cache read, cache write and long cache write token counts."""
         cached = (self.cache_read_tokens, self.cache_write_tokens, self.long_cache_write_tokens)
         return (self.input_tokens, self.output_tokens, *cached)
+
+    @property
+    def units(self) -> Units:
+        """The token counts under the names of a price list's units."""
+        return {unit: getattr(self, f"{name}_tokens") for name, unit in TEXT_UNITS.items()}
 
     @property
     def is_empty(self) -> bool:

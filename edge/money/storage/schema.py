@@ -8,6 +8,7 @@ breakdowns                        which process booked what: see `breakdowns`
 sums                              the totals over all tenants, for each day and month
 store_files, outage*              what may be spent while the store is down: see `outage`
 itemised                          see `migration`
+paces                             how fast each upstream generates: see `paces`
 
 A paid request reads `sums`, so that its check does not slow down with more tenants or days. Triggers maintain
 that table, so it stays right when another program writes to the file. Only its rows about accounts, which
@@ -79,6 +80,7 @@ _TABLES: Final = (
         PRIMARY KEY (period, source, name, detail, kind, owner)
     ) WITHOUT ROWID""",
 )
+_PACES: Final = "paces (cluster TEXT, model TEXT, tokens_per_s TEXT, PRIMARY KEY (cluster, model))"
 _OR_ADD: Final = """
     ON CONFLICT (period, source, name, detail, kind, owner) DO UPDATE SET amount = amount + excluded.amount
 """
@@ -124,6 +126,7 @@ def create(database: sqlite3.Connection) -> None:
         _add_tables(database)
     if not has_table(database, migration.MARK):
         migration.migrate(database)
+    database.execute(f"CREATE TABLE IF NOT EXISTS {_PACES}")
     for table, name in (("usage", "tenant"), ("shares", "name")):  # to find the spellings of an email address
         index = f"{table}_spellings ON {table} (lower({name})) WHERE {name} != lower({name})"
         database.execute(f"CREATE INDEX IF NOT EXISTS {index}")

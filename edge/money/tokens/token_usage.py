@@ -333,7 +333,7 @@ class UsageReader(BodyObserver):
         """
         if usage is None:
             return
-        if usage.cost is not None or usage.estimated_cost is not None:
+        if usage.cost is not None or usage.estimated_cost is not None or usage.cost_in_usd_ticks is not None:
             self.reported_usd = reported_usd(usage)
         if self._reported is not None:
             _inherit(usage, self._reported)

@@ -12,6 +12,7 @@ from edge.money.tokens.usage_scanner import UsageScanner
 
 _Count = Annotated[int, msgspec.Meta(ge=0, le=10**9)] | None
 _MAX_USD: Final = 1e6
+_TICKS_PER_USD: Final = 10**10
 _FAILURE_TYPES: Final = ("error", "response.failed")
 
 
@@ -59,6 +60,7 @@ class Usage(msgspec.Struct, gc=False):
     num_search_queries: object = None  # Perplexity
     estimated_cost: object = None  # DeepInfra
     cost: object = None
+    cost_in_usd_ticks: object = None  # xAI
     cost_details: object = None
     is_byok: object = None
     iterations: list[Usage] | None = None
@@ -173,9 +175,12 @@ def usage_of(body: Body) -> Usage | None:
 def reported_usd(usage: Usage) -> float | None:
     """Return the USD cost that the API reports in *usage*, or None if it is missing or invalid.
 
-    OpenRouter, Perplexity and DeepInfra report one. With the customer's own key at OpenRouter, the result is
-    the sum of its fee and the upstream's cost, and None if the latter is missing.
+    OpenRouter, Perplexity, DeepInfra and xAI report one. With the customer's own key at OpenRouter, the
+    result is the sum of its fee and the upstream's cost, and None if the latter is missing.
     """
+    ticks = usage.cost_in_usd_ticks
+    if usage.cost is None and ticks is not None:
+        return _usd(ticks, _TICKS_PER_USD)
     if usage.cost is None:
         return _usd(usage.estimated_cost)
     cost = _usd(usage.cost.get("total_cost") if isinstance(usage.cost, dict) else usage.cost)
@@ -187,10 +192,10 @@ def reported_usd(usage: Usage) -> float | None:
     return None if inference is None else cost + inference
 
 
-def _usd(value: object) -> float | None:
+def _usd(value: object, per_usd: int = 1) -> float | None:
     if isinstance(value, bool) or not isinstance(value, int | float):
         return None
-    return float(value) if 0 <= value <= _MAX_USD else None
+    return value / per_usd if 0 <= value <= _MAX_USD * per_usd else None
 
 
 def scanned_usage(scanner: UsageScanner) -> Usage | None:

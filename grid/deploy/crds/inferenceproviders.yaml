@@ -84,6 +84,11 @@ spec:
                     name:
                       description: The model, as named in requests.
                       type: string
+                    model:
+                      description: Its name at the vendor or server, which is sent and priced; `name` if unset.
+                      type: string
+                      pattern: ^[!-~]{1,256}$
+                      nullable: true
                     capabilities:
                       description: What it can do; informational only.
                       type: array
@@ -131,7 +136,8 @@ spec:
                           maximum: 1000000.0
                           nullable: true
                         listedAs:
-                          description: The model's name in genai-prices.
+                          description: The model's name in genai-prices, at Azure or if the name that is sent is
+                            not listed.
                           type: string
                           maxLength: 256
                           nullable: true
@@ -349,7 +355,7 @@ spec:
                     maximum: 1000000.0
                     nullable: true
                   listedAs:
-                    description: The model's name in genai-prices.
+                    description: The model's name in genai-prices, at Azure or if the name that is sent is not listed.
                     type: string
                     maxLength: 256
                     nullable: true
@@ -670,12 +676,45 @@ spec:
                       type: string
                 nullable: true
             x-kubernetes-validations:
-            - rule: '!has(self.spending) || has(self.spending.usdPerDay) || has(self.spending.usdPerMonth) || self.spending.?unlimited.orValue(false)
-                || self.backendKind in [''local'', ''remote''] || self.spending.?inputPrice.orValue(1.0) + self.spending.?outputPrice.orValue(1.0)
-                == 0.0 || oldSelf.hasValue() && !(!has(oldSelf.value().spending) || has(oldSelf.value().spending.usdPerDay)
-                || has(oldSelf.value().spending.usdPerMonth) || oldSelf.value().spending.?unlimited.orValue(false))'
-              message: 'a paid API''s spending needs an amount in usdPerDay or usdPerMonth, or `unlimited: true`'
+            - rule: oldSelf.hasValue() || !((!(self.?backendKind.orValue("") in ["local", "remote"]) && ((has(self.spending)
+                || has(self.modelDiscovery)) || !(size(self.models) == 0))) && !(((self.?spending.?usdPerDay.hasValue()
+                || self.?spending.?usdPerMonth.hasValue()) || self.?spending.?unlimited.orValue(false)) || (((self.?spending.?inputPrice.orValue(1.0)
+                + self.?spending.?outputPrice.orValue(1.0)) == 0.0) && self.models.all(each, (!has(each.prices)
+                || ((each.?prices.?inputPrice.orValue(1.0) + each.?prices.?outputPrice.orValue(1.0)) == 0.0))))))
+              message: 'a paid API needs a cap, as in `spending: {usdPerMonth: 100}`, or `unlimited: true` in spending.
+                If it is free, set inputPrice and outputPrice to 0 there'
               optionalOldSelf: true
+            - rule: (!((!(self.?backendKind.orValue("") in ["local", "remote"]) && ((has(self.spending) || has(self.modelDiscovery))
+                || !(size(self.models) == 0))) && !(((self.?spending.?usdPerDay.hasValue() || self.?spending.?usdPerMonth.hasValue())
+                || self.?spending.?unlimited.orValue(false)) || (((self.?spending.?inputPrice.orValue(1.0) + self.?spending.?outputPrice.orValue(1.0))
+                == 0.0) && self.models.all(each, (!has(each.prices) || ((each.?prices.?inputPrice.orValue(1.0) +
+                each.?prices.?outputPrice.orValue(1.0)) == 0.0)))))) || (((!(oldSelf.?backendKind.orValue("") in
+                ["local", "remote"]) && ((has(oldSelf.spending) || has(oldSelf.modelDiscovery)) || !(size(oldSelf.models)
+                == 0))) && !(((oldSelf.?spending.?usdPerDay.hasValue() || oldSelf.?spending.?usdPerMonth.hasValue())
+                || oldSelf.?spending.?unlimited.orValue(false)) || (((oldSelf.?spending.?inputPrice.orValue(1.0)
+                + oldSelf.?spending.?outputPrice.orValue(1.0)) == 0.0) && oldSelf.models.all(each, (!has(each.prices)
+                || ((each.?prices.?inputPrice.orValue(1.0) + each.?prices.?outputPrice.orValue(1.0)) == 0.0))))))
+                && !(has(self.spending) && !has(oldSelf.spending))))
+              message: 'a paid API needs a cap, as in `spending: {usdPerMonth: 100}`, or `unlimited: true` in spending.
+                If it is free, set inputPrice and outputPrice to 0 there'
+            - rule: oldSelf.hasValue() || (!(!(self.?backendKind.orValue("") in ["local", "remote"]) && (!(((((self.?spending.?inputPrice.orValue(0.0)
+                + self.?spending.?outputPrice.orValue(0.0)) + self.?spending.?cacheReadPrice.orValue(0.0)) + self.?spending.?cacheWritePrice.orValue(0.0))
+                + self.?spending.?longCacheWritePrice.orValue(0.0)) == 0.0) || self.?spending.?listedAs.hasValue()))
+                || (size(self.models.filter(each, !has(each.prices))) <= 1))
+              message: 'the prices or listedAs in a paid API''s spending may cover only one model: give each other
+                model its own `prices`, or remove them from spending if the vendor lists every model'
+              optionalOldSelf: true
+            - rule: '((!(!(self.?backendKind.orValue("") in ["local", "remote"]) && (!(((((self.?spending.?inputPrice.orValue(0.0)
+                + self.?spending.?outputPrice.orValue(0.0)) + self.?spending.?cacheReadPrice.orValue(0.0)) + self.?spending.?cacheWritePrice.orValue(0.0))
+                + self.?spending.?longCacheWritePrice.orValue(0.0)) == 0.0) || self.?spending.?listedAs.hasValue()))
+                || self.models.exists_one(each, !has(each.prices))) || (size(self.models.filter(each, !has(each.prices)))
+                <= ((!(oldSelf.?backendKind.orValue("") in ["local", "remote"]) && (!(((((oldSelf.?spending.?inputPrice.orValue(0.0)
+                + oldSelf.?spending.?outputPrice.orValue(0.0)) + oldSelf.?spending.?cacheReadPrice.orValue(0.0))
+                + oldSelf.?spending.?cacheWritePrice.orValue(0.0)) + oldSelf.?spending.?longCacheWritePrice.orValue(0.0))
+                == 0.0) || oldSelf.?spending.?listedAs.hasValue())) ? size(oldSelf.models.filter(each, !has(each.prices)))
+                : 0)))'
+              message: 'the prices or listedAs in a paid API''s spending may cover only one model: give each other
+                model its own `prices`, or remove them from spending if the vendor lists every model'
           status:
             description: Observed state of an InferenceProvider.
             type: object

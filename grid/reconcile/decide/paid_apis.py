@@ -6,11 +6,12 @@ goes through. A cap in an edge's own configuration is not, so no other site may 
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from msgspec import UNSET
+from msgspec import UNSET, structs
 
+from grid.contract.listings import as_sent
 from grid.contract.spending import LOWEST_PRICE, OTHER_MODELS, Prices
 from grid.contract.status import EdgeCap
-from grid.contract.vendor_urls import vendor_id
+from grid.contract.vendor_urls import is_regional, vendor_id
 from grid.crd.network import GridNetwork
 from grid.crd.provider import InferenceProvider, ModelPrices
 from grid.mesh.model import ProviderCapacity
@@ -26,17 +27,32 @@ def declared_prices(provider: InferenceProvider) -> tuple[Prices, ...]:
     spec = provider.spec
     if spec.spending is None:
         return ()
-    vendor = vendor_id(spec.endpoint)
+    shared = _prices(OTHER_MODELS, spec.spending, spec.endpoint)
     # One price cannot be right for several models of a vendor, unless it says that all are free.
     has_several = len(spec.models) > 1 or spec.model_discovery is not None
-    is_free = spec.spending.input_price == spec.spending.output_price == 0
-    found = []
-    for model, stated in ((OTHER_MODELS, spec.spending), *((each.name, each.prices) for each in spec.models)):
-        if stated is not None:
-            prefers_listing = bool(vendor) and has_several and not is_free and stated is spec.spending
-            typed = stated.model_dump(include=set(ModelPrices.model_fields), by_alias=False)
-            found.append(Prices(model, **typed, vendor=vendor, prefers_listing=prefers_listing))
+    if shared.vendor and has_several and not shared.is_free:
+        shared = structs.replace(shared, prefers_listing=True)
+    found = [shared]
+    for each in spec.models:
+        prices = structs.replace(shared, model=each.name)
+        if each.prices is not None:
+            prices = _prices(each.name, each.prices, spec.endpoint)
+        if each.model is not None:
+            found.append(as_sent(prices, each.model))
+        elif each.prices is not None:
+            found.append(prices)
     return tuple(found)
+
+
+def _prices(model: str, stated: ModelPrices, endpoint: str) -> Prices:
+    typed = stated.model_dump(include=set(ModelPrices.model_fields), by_alias=False)
+    return Prices(model, **typed, vendor=vendor_id(endpoint), is_regional=is_regional(endpoint))
+
+
+def has_own_spending(provider: InferenceProvider) -> bool:
+    """Return whether the provider's `spending` takes the place of a cap at its site's edge."""
+    spending = provider.spec.spending
+    return spending is not None and not spending.is_only_unlimited
 
 
 def spending_error(provider: InferenceProvider, network: GridNetwork) -> SettingsError | None:
@@ -51,7 +67,7 @@ def spending_error(provider: InferenceProvider, network: GridNetwork) -> Setting
     if spending.has_cap and network.spec.provider_gateway is None:
         why = "only a provider gateway enforces the cap in spending: set providerGateway in the GridNetwork"
         return SettingsError("SpendingInvalid", why)
-    if not any(each.can_be_priced for each in declared_prices(provider)):
+    if not spending.is_only_unlimited and not any(each.can_be_priced for each in declared_prices(provider)):
         why = "the endpoint is no known vendor's, so spending needs inputPrice and outputPrice, or listedAs"
         return SettingsError("SpendingInvalid", why)
     for prices in declared_prices(provider):
@@ -71,7 +87,7 @@ def why_not_shared(
 
     While one of the site's edges does not report its caps, the provider's stored condition stands.
     """
-    if not capacity.external or provider.spec.spending is not None:
+    if not capacity.external or has_own_spending(provider):
         return ""
     reports = list(_caps_at(capacity.site, network, observed))
     caps = [cap for report in reports for cap in report or ()]

@@ -65,7 +65,7 @@ def outside(lines: list[bytes], now: Callable[[], float] = time.monotonic) -> Pr
 
 def built(file: Path, environ: Mapping[str, str] | None = None) -> RuntimeConfig:
     """Load and validate a configuration as `-t` does. Raises ConfigRejected."""
-    return build(load_partial(file, environ or {}), outside([]))
+    return build(load_partial(file, environ or {}), outside([]), is_check=True)
 
 
 @asynccontextmanager

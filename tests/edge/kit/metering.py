@@ -10,7 +10,6 @@ from edge.filters.usage.tariffs import find_prices
 from edge.money.prices.price_list import PriceList
 from edge.money.prices.tariffs import Payee, Tariff
 from edge.wire.faults import End, RemoteFault
-from grid.contract.vendor_urls import vendor_id
 from tests.edge.kit import exchanges
 
 WALL = 1_798_761_600  # 2027-01-01
@@ -24,7 +23,7 @@ DEFAULT_OUTPUT = 256
 @cache
 def listed(model, url=None, billing="priced", **typed):
     entry = PaidUpstream(cluster="api", model=model, spending=Spending(**typed), url=url, billing=billing)
-    return find_prices(entry, vendor_id(url or ""))
+    return find_prices(entry, url or "")
 
 
 def encoded(answer):

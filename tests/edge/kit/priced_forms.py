@@ -13,6 +13,8 @@ from urllib.parse import urlsplit
 from pydantic.alias_generators import to_camel
 
 from edge.keys.key_store import create_key
+from edge.money.prices.tariffs import PROBES
+from edge.money.storage.usage_file import read_totals
 from grid.crd.network import read_network
 from grid.mesh.state_codec import decode_capacities, encode_capacities
 from tests.edge.kit import raw_http
@@ -46,7 +48,8 @@ class Call:
 class Vendor:
     """`rates` has each model's USD per million input, output and cached tokens. `bill` has each request's USD."""
 
-    def __init__(self, tls, rates, *, reports_cost=False, finishes_streams=False):
+    def __init__(self, tls, rates, *, reports_cost=False, finishes_streams=False, headers=b""):
+        self._headers = headers
         self.bill = []
         self.probes_usd = 0.0
         self.calls = []
@@ -67,6 +70,7 @@ class Vendor:
             await wire.send(response(200, body=json.dumps({"choices": [], "usage": usage}).encode()))
             return
         call, made = self.calls[asked["metadata"]["call"]], 0
+        call = replace(call, model=asked["model"])  # a vendor bills the name that it gets
         total = call.hidden + call.shown
         try:
             if call.streams:
@@ -87,7 +91,8 @@ class Vendor:
             report = {"choices": [], "usage": usage} if "stream_options" in asked else {"choices": []}
             await wire.send(_event(report) + _event("[DONE]") + b"0\r\n\r\n")
         else:
-            await wire.send(response(200, body=json.dumps({"choices": [], "usage": usage}).encode()))
+            whole = response(200, body=json.dumps({"choices": [], "usage": usage}).encode())
+            await wire.send(whole.replace(b"\r\n", b"\r\n" + self._headers, 1))
 
     def _usage(self, call, output):
         prompt = len(call.prompt) // 4
@@ -108,10 +113,17 @@ def _event(data):
 
 
 class PricedGateway(AsyncExitStack):
-    """*prices* has the `spending` of each model at *url*, and all of them share a monthly *cap*."""
+    """*prices* has the `spending` of each model at *url*, and all of them share a monthly *cap*.
 
-    def __init__(self, folder, url, prices, cap):
+    Clients know a model by its entry in *aliases*, if it has one. A grid has that rename in the InferenceProvider,
+    or *in_gateway* in the provider gateway's `upstream_rewrite`.
+    """
+
+    def __init__(self, folder, url, prices, cap, aliases=None, *, in_gateway=False):
         super().__init__()
+        self.names = {model: (aliases or {}).get(model, model) for model in prices}
+        self._renames = {alias: model for model, alias in self.names.items() if alias != model}
+        self._in_gateway = in_gateway
         self.folder, self.url, self.prices, self.cap = folder, url, prices, cap
         self.host = urlsplit(url).hostname
         self.authority = Authority(folder)
@@ -127,7 +139,7 @@ class PricedGateway(AsyncExitStack):
     async def ask(self, call, stop_after_s=None):
         """Return the status, or None if the client has pressed Stop."""
         self.vendor.calls.append(call)
-        body = {"model": call.model, "messages": [{"role": "user", "content": call.prompt}]}
+        body = {"model": self.names[call.model], "messages": [{"role": "user", "content": call.prompt}]}
         body |= {"stream": call.streams, "max_tokens": 4000, "metadata": {"call": len(self.vendor.calls) - 1}}
         async with raw_http.client(self.port) as client:
             await client.send(raw_http.post(json.dumps(body).encode(), b"/v1/chat/completions", self._auth))
@@ -139,6 +151,15 @@ class PricedGateway(AsyncExitStack):
     async def spend(self):
         async with raw_http.client(self.port) as client:
             return json.loads((await client.exchange(raw_http.get(b"/v1/spend", self._auth))).body)["month"]
+
+    def paid_at_provider(self):
+        """The USD in the provider gateway's usage file, without its probes."""
+        totals = read_totals(self.folder / "provider/usage.db")
+        return sum(amounts.usd for row, amounts in totals.items() if row.tenant != PROBES)
+
+    def _rewrite(self, cluster):
+        rule = {"name": cluster, "models": self._renames}
+        return [{"filter": "upstream_rewrite", "clusters": [rule]}] if self._renames else []
 
     @property
     def _auth(self):
@@ -156,19 +177,29 @@ class PricedGateway(AsyncExitStack):
             "timeout_secs": TIMEOUT_S,
             "accounts": {"vendor": {"usd_per_month": self.cap}},
             "models": [
-                {"name": model, "servers": [server | {"spending": typed | {"account": "vendor"}}]}
+                {
+                    "name": self.names[model],
+                    "servers": [server | {"model": model, "spending": typed | {"account": "vendor"}}],
+                }
                 for model, typed in self.prices.items()
             ],
         }
 
     async def _full(self):
-        routes = [{"name": model, "site": "s", "cluster": "api", "external": True} for model in self.prices]
+        routes = [
+            {"name": model, "site": "s", "cluster": "api", "external": True} for model in self.names.values()
+        ]
         upstreams = [
-            {"cluster": "api", "model": model, "spending": typed | {"account": "vendor"}}
+            {"cluster": "api", "model": self.names[model], "spending": typed | {"account": "vendor"}}
             for model, typed in self.prices.items()
         ]
         usage = {"upstreams": upstreams, "accounts": {"vendor": {"usd_per_month": self.cap}}}
-        return self._edge({"local_site": "s", "candidates": routes}, usage, clusters=[self._cluster("api")])
+        return self._edge(
+            {"local_site": "s", "candidates": routes},
+            usage,
+            *self._rewrite("api"),
+            clusters=[self._cluster("api")],
+        )
 
     async def _grid(self):
         """The operators' own decisions carry the prices to the provider gateway, and by gossip to the edge."""
@@ -177,10 +208,13 @@ class PricedGateway(AsyncExitStack):
         }
         first, *others = typed
         models = (
-            [{"name": model, "prices": typed[model] or None} for model in typed]
+            [{"name": self.names[model], "prices": typed[model] or None} for model in typed]
             if others
-            else [{"name": first}]
+            else [{"name": self.names[first]}]
         )
+        for entry in models:
+            if entry["name"] in self._renames and not self._in_gateway:
+                entry["model"] = self._renames[entry["name"]]
         spec = {"spending": typed[first] | {"usdPerMonth": self.cap}, "models": models, "endpoint": self.url}
         site = lab(spec={"providerGateway": {"name": "gateway", "namespace": "grid-system"}}, site=SITE)
         site, decision = settle(
@@ -199,7 +233,9 @@ class PricedGateway(AsyncExitStack):
         put(self.folder / "hops.json", json.dumps(hops).encode())
         routes = _topology(site, "grid-routes-production")
         put(self.folder / "routes.json", json.dumps(routes).encode())
-        offered = [candidate(SITE, name=model, cluster=cluster, external=True) for model in self.prices]
+        offered = [
+            candidate(SITE, name=model, cluster=cluster, external=True) for model in self.names.values()
+        ]
         put(self.folder / "overlay.json", current(offered, grid_id=routes.get("grid_id", "production")))
         leaf = self.authority.leaf("site", names=(f"{SITE}.grid.internal",))
         for name, file in {
@@ -214,6 +250,7 @@ class PricedGateway(AsyncExitStack):
             MODEL_FILTER,
             {"filter": "provider_route", "provider_id": "provider"},
             {"filter": "usage", "file": "usage.db", "priced_only": True},
+            *(self._rewrite("backend-vendor") if self._in_gateway else ()),
         ]
         tls = {
             "certificates": [key_pair(leaf)],
@@ -229,7 +266,9 @@ class PricedGateway(AsyncExitStack):
             "cluster_defaults": _TIMEOUTS,
         }
         return self._edge(
-            {"overlay_file": str(self.folder / "overlay.json")}, {"request_usage": ["*"]}, topology=topology
+            {"overlay_file": str(self.folder / "overlay.json")},
+            {"request_usage": ["*"], "request_external_usage": False},
+            topology=topology,
         )
 
     def _cluster(self, name):
@@ -242,13 +281,14 @@ class PricedGateway(AsyncExitStack):
             **_TIMEOUTS,
         }
 
-    def _edge(self, route, usage, **sections):
+    def _edge(self, route, usage, *later, **sections):
         filters = [
             {"filter": "request_id"},
             {"filter": "api_key_auth", "file": str(self.folder / "keys.json")},
             MODEL_FILTER,
             {"filter": "grid_route", **route},
             {"filter": "usage", "file": "usage.db", "spend_path": "/v1/spend", **usage},
+            *later,
         ]
         return _full_form(filters, address="127.0.0.1:0") | sections
 

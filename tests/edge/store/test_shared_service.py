@@ -26,6 +26,7 @@ from tests.edge.kit.usage_files import add_usage
 from tests.kit.backends import backend
 from tests.kit.eventually import soon
 from tests.kit.guides import blocks
+from tests.kit.ports import dead_port
 
 pytestmark = pytest.mark.slow
 
@@ -598,3 +599,26 @@ async def test_the_owner_of_a_response_is_known_at_every_gateway(service):
     for tenant, status in (("bob", 404), ("acme", 200)):
         reply = await second.ask(tenant, path="/v1/responses", previous_response_id="resp_own")
         assert reply.status_code == status
+
+
+@pytest.mark.parametrize("free_server", ["up", "down", "absent"])
+async def test_a_request_waits_for_the_store_unless_a_free_server_can_take_it(
+    service, monkeypatch, free_server
+):
+    monkeypatch.setattr("edge.filters.usage.journal._STORE_WAIT_S", 3600)
+    free = await service.enter_async_context(backend(service.answer))
+    servers = [{"url": f"http://127.0.0.1:{service.api.port}", "spending": PRICE}]
+    if free_server != "absent":
+        servers.append({"url": f"http://127.0.0.1:{free.port if free_server == 'up' else dead_port()}"})
+    (gateway,) = await service.start("a", models=[{"name": "shared-model", "servers": servers}])
+    for _ in range(4):  # which shows the gateway whether the free server is up
+        assert (await gateway.ask()).status_code == 200
+    service.store.kill()
+    await gateway.sees_store(up=False)
+    (usage,) = gateway.edge.server.config.filters(Usage)
+    async with asyncio.TaskGroup() as group:
+        replies = [group.create_task(gateway.ask()) for _ in range(4)]
+        if free_server != "up":
+            await soon(lambda: len(usage.journal._store_deadlines) == 4, "all wait for the store")
+            service.store.start()
+    assert [reply.result().status_code for reply in replies] == [200] * 4

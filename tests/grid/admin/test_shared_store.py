@@ -48,7 +48,7 @@ def sites(tmp_path_factory, store, servers):
     sharing, budget = blocks("docs/guides/grid/without-kubernetes.md#make-the-edges-one-service", "yaml")
     budget = textwrap.dedent(budget.split("\n", 2)[2])  # the lines that the filter lacks
     paid = provider("paid", "paid-model", backendKind="api_provider", endpoint=servers[0].url)
-    paid["spec"]["spending"] = {"inputPrice": 0.10, "outputPrice": 0.40}
+    paid["spec"]["spending"] = {"inputPrice": 0.10, "outputPrice": 0.40, "unlimited": True}
     (folder / "east/resources/paid.yaml").write_text(yaml.safe_dump(paid | {"metadata": {"name": "paid"}}))
     servers[0].models.append("paid-model")
     with ExitStack() as stack:

@@ -118,6 +118,7 @@ def test_a_probe_tries_a_fallback_or_says_that_it_did_not(east, monkeypatch):
     file = east.folder / "resources/paid.yaml"
     with model_server() as paid:
         fields = {"backendKind": "api_provider", "endpoint": paid.url, "routingClusterRef": "paid"}
+        fields["spending"] = {"unlimited": True}
         file.write_text(yaml.safe_dump(provider("paid", "m", **fields) | {"metadata": {"name": "paid"}}))
         try:
             await_status(flags, 0, "none (provider m)", "none (provider paid)")

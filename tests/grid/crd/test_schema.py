@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from grid.crd.schema import definitions, text
+from grid.crd.spending_rules import cel_rules
 from tests.plugins.skips import CORPUS
 
 ROOT = Path(__file__).parents[3]
@@ -142,6 +143,7 @@ def narrower(ours: Json, theirs: Json) -> Iterator[str]:
     if patterns[0] not in {None, patterns[1]} and patterns not in WIDER:
         yield "pattern"
     rules = {each["rule"] for each in theirs.get("x-kubernetes-validations", ())}
+    rules.update(cel_rules())  # on purpose, a new paid API must also state its cap
     new = set(theirs.get("properties", ()))
     for each in ours.get("x-kubernetes-validations", ()):
         if each["rule"] not in rules and not names_a_new_field(each["rule"], ours, new):

@@ -6,13 +6,16 @@ from contextlib import asynccontextmanager, closing
 import pytest
 import yaml
 
+from grid.contract.status import EdgeCap
 from grid.crd.site import read_site
 from grid.folder.api import FolderApi
 from grid.folder.declared import read_declared
 from grid.folder.follower import FolderFollower
 from grid.folder.layout import FolderError
+from grid.folder.objects import ObjectKey
 from grid.folder.references import essentials
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, KubeError
+from grid.reconcile.check import capped_at_edge
 from grid.reconcile.main import main
 from tests.grid.kit.chart_sites import admin
 from tests.grid.kit.resources import provider
@@ -87,19 +90,29 @@ async def test_a_faulty_file_changes_nothing_and_blocks_no_revocation(root):
         assert (await region(follower), await providers(follower), follower.problems) == ("us", [], ())
 
 
-async def test_a_paid_api_keeps_its_cap_and_only_a_stored_one_may_lack_it(root):
+def paid_api(name, **spending):
+    paid = provider(name, backendKind="api_provider", gridNetworkRef="production", spending=spending)
+    return paid | {"metadata": {"name": name}}
+
+
+async def test_a_paid_api_keeps_its_cap_and_only_a_stored_one_may_lack_it(root, capsys):
     def write(name, **spending):
-        paid = provider(name, backendKind="api_provider", gridNetworkRef="production", spending=spending)
-        (root / f"resources/{name}.yaml").write_text(yaml.safe_dump(paid | {"metadata": {"name": name}}))
+        (root / f"resources/{name}.yaml").write_text(yaml.safe_dump(paid_api(name, **spending)))
 
     async def spending_of(name):
         return (await follower.api.get(INFERENCE_PROVIDER, name))["spec"]["spending"]
 
     write("stored", inputPrice=1)
     write("capped", inputPrice=1, usdPerMonth=5)
+    with closing(FolderApi(root)) as api:  # as an earlier release has left it
+        await api.declare(
+            {ObjectKey(INFERENCE_PROVIDER.plural, "", "stored"): paid_api("stored", inputPrice=1)}
+        )
     async with running(root) as follower:
         await settle(follower)
         assert (await providers(follower), follower.problems) == (["capped", "m", "stored"], ())
+        assert main(["--dir", str(root), "--check"]) == 2
+        assert "InferenceProvider stored: a paid API needs a cap" in capsys.readouterr().err
         write("stored", inputPrice=2)
         write("capped", inputPrice=1)
         write("new", inputPrice=1)
@@ -109,9 +122,36 @@ async def test_a_paid_api_keeps_its_cap_and_only_a_stored_one_may_lack_it(root):
         assert await providers(follower) == ["capped", "m", "stored"]
         assert await spending_of("stored") == {"inputPrice": 2}
         assert await spending_of("capped") == {"inputPrice": 1, "usdPerMonth": 5}
-        write("capped", inputPrice=1, unlimited=True)
+        write("capped", inputPrice=1, usdPerMonth=None)
         await settle(follower)
-        assert await spending_of("capped") == {"inputPrice": 1, "unlimited": True}
+        assert await spending_of("capped") == {"inputPrice": 1, "usdPerMonth": None}
+
+
+async def test_a_folder_without_state_starts_without_its_uncapped_api_and_serves_the_rest_of_that_file(root):
+    file = root / "resources/providers.yaml"
+    file.write_text(f"{file.read_text()}---\n{yaml.safe_dump(paid_api('vendor'))}")
+    for _ in ("first start", "restart"):
+        async with running(root) as follower:
+            await settle(follower)
+            assert await providers(follower) == ["m"]
+            (problem,) = follower.not_ready()
+            assert problem.startswith(f"{file}: InferenceProvider vendor: ")
+            assert "`spending: {usdPerMonth: 100}`" in problem
+    async with running(root) as follower:
+        edit(file, "spending: {}", "spending: {usdPerMonth: 100}")
+        await settle(follower)
+        assert (await providers(follower), follower.problems) == (["m", "vendor"], ())
+
+
+@pytest.mark.parametrize(("capped", "is_offered"), [("ab", True), ("a", False)])
+def test_a_cap_at_the_sites_edge_is_enough_for_a_first_start(root, capped, is_offered):
+    api = paid_api("vendor")
+    api["spec"] |= {"spending": None, "models": [{"name": "a"}, {"name": "b"}]}
+    (root / "resources/vendor.yaml").write_text(yaml.safe_dump(api))
+    caps = [EdgeCap(model=model, cluster="", spending="{usdPerDay: 1}") for model in capped]
+    declared = read_declared(root, NAMESPACE, (), lambda documents: capped_at_edge(documents, "east", caps))
+    assert (ObjectKey(INFERENCE_PROVIDER.plural, "", "vendor") in declared.documents) is is_offered
+    assert declared.problems or declared.problems_if_new()
 
 
 async def test_a_second_copy_of_a_resource_does_not_replace_it(root):

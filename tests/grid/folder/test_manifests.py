@@ -7,9 +7,9 @@ import pytest
 import yaml
 
 from grid.crd.schema import definitions
+from grid.crd.spending_rules import cel_rules
 from grid.folder.layout import FolderError
 from grid.folder.manifests import parse_manifests
-from grid.folder.objects import ObjectKey
 
 HEAD = "apiVersion: grid.praxis-proxy.io/v1alpha1\nkind: {}\nmetadata: {{name: a}}\nspec:\n"
 SITE = HEAD.format("GridSite") + "  gridNetworkRef: net\n"
@@ -17,20 +17,17 @@ NETWORK = HEAD.format("GridNetwork")
 PROVIDER = HEAD.format("InferenceProvider")
 PROVIDER += "  gridNetworkRef: net\n  providerKind: vllm\n  backendKind: local\n  endpoint: http://a\n"
 PRICES = "  spending:\n    inputPrice: 1\n    outputPrice: 2\n"
-PAID = PROVIDER.replace("local", "api_provider")
-IN_FORCE = {ObjectKey("gridsites", "", "a"): yaml.safe_load(SITE)}
 SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\n"
 BROKEN_RULES = [
     SITE + "  egress: {address: 'a:1'}\n  gatewayEndpoint: {address: 'b:1'}\n",
     NETWORK + "  scoringPolicy: {strategy: noMetrics, weights: {}}\n",
     NETWORK + "  admissionPolicy: {pressure: {enterThreshold: 0.5}}\n",
-    PAID + PRICES,
 ]
 
 
 def problems(text):
     with pytest.raises(FolderError) as raised:
-        parse_manifests("f.yaml", text.encode(), "ns", IN_FORCE)
+        parse_manifests("f.yaml", text.encode(), "ns")
     return raised.value.problems
 
 
@@ -72,25 +69,6 @@ def test_a_fault_is_named_with_its_line(text, start):
     assert problems(text)[0].startswith(f"f.yaml:{start}")
 
 
-@pytest.mark.parametrize(
-    "text",
-    [
-        *(f"{PAID}{PRICES}    usdPerMonth: {cap}\n" for cap in ("null", "0", "300")),
-        f"{PAID}{PRICES}    unlimited: true\n",
-        PAID + "  spending: {inputPrice: 0, outputPrice: 0}\n",
-        PAID,
-        PROVIDER + PRICES,
-    ],
-)
-def test_a_new_provider_states_its_cap_or_needs_none(text):
-    assert parse_manifests("f.yaml", text.encode(), "ns", IN_FORCE)
-
-
-@pytest.mark.parametrize("spending", ["{}", "{inputPrice: 0}", "{unlimited: false}"])
-def test_a_new_paid_api_without_a_cap_is_refused(spending):
-    assert problems(f"{PAID}  spending: {spending}\n")[0].startswith("f.yaml:9: spec.spending: a paid API's")
-
-
 def test_every_rule_of_the_crds_is_checked():
     def messages(schema):
         if isinstance(schema, dict):
@@ -100,7 +78,7 @@ def test_every_rule_of_the_crds_is_checked():
             yield from messages(inner)
 
     found = {problems(text)[0].split(": ", 2)[2] for text in BROKEN_RULES}
-    assert found == set(messages(list(definitions())))
+    assert found | set(cel_rules().values()) == set(messages(list(definitions())))
 
 
 @pytest.mark.parametrize("rest", ["data: {k: hunter2!}", "stringData: {k: [hunter2]}", "data: 'hunter2"])

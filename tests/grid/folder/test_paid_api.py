@@ -58,10 +58,9 @@ def chart(site, _own, _vendor):
     """Run the chart's filters in the machine's gateways, with the machine's paths for their files."""
     sites = site.folder.parent / "cluster"
     admin(sites, "init east")
-    rewrite = yaml.safe_load(paid_sites.blocks(paid_sites.GUIDE, "yaml")[1])
     values = {
         "edge": {"persistence": {"enabled": True}},
-        "provider": {"persistence": {"enabled": True}, "replicas": 1, "filters": rewrite},
+        "provider": {"persistence": {"enabled": True}, "replicas": 1},
     }
     objects = render(sites, "east", values)
     for gateway in ("edge", "provider"):
@@ -157,8 +156,6 @@ def test_headers_that_either_gateway_sets_or_keeps_still_arrive(site, servers):
 
         paid_sites.edit_filters(edge, lambda filters: filters.remove(rewrite))
         kept = ["content-type", "x-openwebui-user-email"]
-        paid_sites.edit_filters(
-            provider,
-            lambda all_: next(f for f in all_ if "clusters" in f)["clusters"][0].update(keep_headers=kept),
-        )
+        rewrite["clusters"] = [{"name": "backend-vendor", "keep_headers": kept}]
+        paid_sites.add_filter_after(provider, "usage", rewrite)
         wait_for(extra_headers, {"x-openwebui-user-email"})

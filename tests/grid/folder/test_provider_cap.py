@@ -37,7 +37,7 @@ def test_an_api_stays_at_the_site_that_caps_it_until_its_provider_has_the_cap(tm
         admin(tmp_path, f"invite west --seed {HOSTS['east']}:7946")
         admin(tmp_path, f"join west --host {HOSTS['west']} --hostname {HOSTS['west']}")
         east, west = (HostSite(tmp_path / name, address) for name, address in HOSTS.items())
-        paid_sites.add_api(east.folder, vendor.url, spending=None)
+        paid_sites.add_api(east.folder, vendor.url, spending={"unlimited": True})
         paid = {"chat": paid_sites.PRICES | {"usd_per_month": CAP}}
         paid_sites.extend_usage(east.folder / "edge.yaml", {"paid": paid})
         paid_sites.extend_usage(west.folder / "edge.yaml", {"usd_per_month": 100})

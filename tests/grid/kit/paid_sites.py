@@ -78,18 +78,23 @@ def extend_usage(file, options):
     edit_filters(file, lambda filters: next(f for f in filters if f["filter"] == "usage").update(options))
 
 
-def add_api(folder, url, spending=""):
-    """Add the guide's key, model name and provider to a site's folder. *spending* replaces the guide's."""
-    secret, rewrite, text = blocks(GUIDE, "yaml")
+def add_api(folder, url, spending="", *, is_renamed_by_gateway=False):
+    """Add the guide's key and provider to a site's folder. *spending* replaces the guide's.
+
+    The guide's vendor lists the model, and the stand-in at *url* is priced alike.
+    """
+    secret, text = blocks(GUIDE, "yaml")
     (folder / "secrets/vendor.yaml").touch(0o600)
     (folder / "secrets/vendor.yaml").write_text(secret)
-    before = "usage" if "filter: usage" in (folder / "provider.yaml").read_text() else "provider_route"
-    add_filter_after(folder / "provider.yaml", before, yaml.safe_load(rewrite)[0])
     provider = yaml.safe_load(text.replace("https://api.openai.com", url))
-    if spending is None:
-        del provider["spec"]["spending"]
-    elif spending:
-        provider["spec"]["spending"] = spending
+    spec = provider["spec"]
+    (model,) = spec["models"]
+    spec["spending"] = spending or spec["spending"] | {"listedAs": model["model"]}
+    if is_renamed_by_gateway:
+        rule = {"name": "backend-vendor", "models": {model["name"]: model.pop("model")}}
+        add_filter_after(
+            folder / "provider.yaml", "usage", {"filter": "upstream_rewrite", "clusters": [rule]}
+        )
     (folder / "resources/vendor.yaml").write_text(yaml.safe_dump(provider))
 
 

@@ -101,7 +101,8 @@ def provider_status(
 def _unlisted_models(state: ProviderState) -> list[str]:
     if state.served_models is None:
         return []
-    return [model.name for model in state.provider.spec.models if model.name not in state.served_models]
+    sent = [each.model or each.name for each in state.provider.spec.models]
+    return [name for name in dict.fromkeys(sent) if name not in state.served_models]
 
 
 def _models_discovered(found: DiscoveredModels) -> ConditionUpdate:

@@ -55,6 +55,7 @@ class TopologyDraft:
         The cluster is rejected if that Secret is not in *namespace*, where the gateway runs.
         """
         auth = provider.spec.auth
+        fields["renames"] = [(each.name, each.model) for each in provider.spec.models if each.model]
         if _ends_requests(provider):
             fields |= {"ends_requests": True, "health_path": f"{fields.get('base_path', '')}/v1{ALIVE_PATH}"}
         if auth is None or auth.manual or auth.secret_ref is None or auth.strategy == "mtls_only":

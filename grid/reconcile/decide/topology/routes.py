@@ -46,13 +46,15 @@ def provider_routes(
             callers.update(allowed or ())
             offers += admission.offers
     draft.callers = tuple(site_identities(context, callers))
-    served = [offer for offer in offers if _cluster(offer.provider) in draft.clusters]
+    served = [offer for offer in offers if backend_cluster(offer.provider) in draft.clusters]
     for route_id, offer in _serving_offers(served, offers).items():
         networks = {
             each.network for each in shared.get((offer.kind, offer.name, observed.site, offer.cluster), ())
         }
         scope = f"{context.network.grid_id}/" if len(networks) > 1 else ""
-        draft.routes.append(ProviderRoute(scope + route_id, offer.name, _cluster(offer.provider), offer.kind))
+        draft.routes.append(
+            ProviderRoute(scope + route_id, offer.name, backend_cluster(offer.provider), offer.kind)
+        )
     draft.routes.sort(key=lambda route: route.candidate_id.rpartition("/")[2])
     return draft
 
@@ -64,7 +66,7 @@ def _can_prove_itself(context: NetworkContext) -> bool:
 
 
 def _add_spending(draft: TopologyDraft, provider: InferenceProvider, capacity: ProviderCapacity) -> None:
-    spending, backend = provider.spec.spending, draft.clusters.get(_cluster(capacity.provider))
+    spending, backend = provider.spec.spending, draft.clusters.get(backend_cluster(capacity.provider))
     if spending is not None and backend is not None:
         account = f"{capacity.site}/{capacity.provider}"
         caps = BackendSpending(
@@ -92,7 +94,8 @@ def _serving_offers(served: Iterable[Offer], offered: Iterable[Offer]) -> dict[s
     return chosen
 
 
-def _cluster(provider: str) -> str:
+def backend_cluster(provider: str) -> str:
+    """Return the name of a provider's cluster in its provider gateway."""
     return f"backend-{provider}"
 
 
@@ -100,7 +103,11 @@ def add_provider(
     draft: TopologyDraft, provider: InferenceProvider, namespace: str, allowed: tuple[str, ...] | None
 ) -> None:
     """Add a provider's backend cluster to *draft*, or record why its endpoint cannot be used."""
-    name, url, auth = _cluster(provider.metadata.name), urlsplit(provider.spec.endpoint), provider.spec.auth
+    name, url, auth = (
+        backend_cluster(provider.metadata.name),
+        urlsplit(provider.spec.endpoint),
+        provider.spec.auth,
+    )
     if url.username is not None or url.query:
         draft.reject(name, RENDER_FAILED, "endpoint must not contain a user or a query; use auth.secretRef")
         return

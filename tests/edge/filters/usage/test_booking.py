@@ -312,7 +312,7 @@ def test_an_edge_reads_on_if_the_provider_gateway_says_so(gateway, says_so):
 
 @pytest.mark.parametrize(("upstream", "is_kept"), [({}, False), ({"url": "https://api.openai.com/v1"}, True)])
 def test_only_a_paid_api_keeps_an_abandoned_requests_reservation(gateway, upstream, is_kept):
-    gateway.load(upstream=upstream, usd_per_day=0.5)
+    gateway.load(PRICES | {"cache_read_price": 1}, upstream, usd_per_day=0.5)
     abandoned = gateway.ask().exchange
     assert abandoned.outlive_client()
     assert abandoned.write_off()

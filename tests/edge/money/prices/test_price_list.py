@@ -16,6 +16,8 @@ SONNET = "claude-sonnet-4-5"
 TEXT = {"input_tokens": 1000, "output_tokens": 100}
 WRITES = {"input_tokens": 1000, "cache_write_tokens": 300, "cache_write_1h_tokens": 200}
 BOTH = {"input_price": 2, "output_price": 10}
+OPENAI, REGIONAL = {"url": "https://api.openai.com/v1"}, {"url": "https://eu.api.openai.com/v1"}
+READS = {"input_tokens": 1000, "cache_read_tokens": 800}
 FLEX = {"service_tier": "flex"}
 
 
@@ -38,6 +40,14 @@ FLEX = {"service_tier": "flex"}
         pytest.param("gpt-5", {"cache_write_price": 4}, WRITES, {}, 875 + 1200, True, id="a typed price for all writes"),
         pytest.param("gpt-5", {"long_cache_write_price": 4}, WRITES, {}, 1000 + 800, True, id="one for long writes alone"),
         pytest.param("own", BOTH, WRITES, {}, 2000, True, id="writes cost the input price"),
+        pytest.param("new", BOTH | OPENAI, TEXT, {}, 3000, True, id="an unlisted model at a vendor"),
+        pytest.param("new", BOTH | OPENAI, READS, {}, 2000, False, id="its reads have no rate"),
+        pytest.param("new", BOTH | OPENAI, WRITES, {}, 2000, False, id="nor its writes"),
+        pytest.param("new", BOTH | OPENAI, TEXT, FLEX, 3000, False, id="nor its tiers"),
+        pytest.param("new", BOTH | OPENAI | {"cache_read_price": 1}, READS, {}, 1200, True, id="a typed rate for reads"),
+        pytest.param("gpt-5.4", REGIONAL, TEXT | {"web_searches": 1}, {}, 4400 + 10_000, True, id="regional tokens cost more"),
+        pytest.param("gpt-5.4", REGIONAL | BOTH, TEXT, {}, 3000, True, id="unless typed"),
+        pytest.param("gpt-5", REGIONAL, TEXT, {}, 2250, True, id="or older"),
         pytest.param("own", {"input_price": 0, "output_price": 0}, {"web_searches": 1}, {}, 0, True, id="free"),
     ],
 )  # fmt: skip

@@ -1,6 +1,5 @@
 """The rates at which gateways book an InferenceProvider's models, after gossip has carried its `spending`."""
 
-import msgspec
 import pytest
 
 from edge.filters.usage.options import Options
@@ -25,11 +24,17 @@ def gossip(endpoint, spending, models, **spec):
     return encode_capacities(decision.published, NOW)
 
 
-def booked_rates(data):
+def booked_rates(data, sent=""):
+    """The rates at an edge, whose provider gateway may say that it has *sent* another name."""
     prices = model_prices(decode_capacities(data, "production", "provider-east", 0, NOW))
-    book = read_price_book(Options(), {}, [Upstream("api", "api:1", "plaintext", prices=prices)])
-    texts = {model: tariff.prices.rates(1, NOW).text for (_, model), tariff in book.declared.items()}
-    return {model: (text.input, text.output, text.cache_read) for model, text in texts.items()}
+    hop = Upstream("api", "api:1", "mutual_tls", "api", provider_hop=True, prices=prices)
+    rates = {}
+    for (_, model), tariff in read_price_book(Options(), {}, [hop]).declared.items():
+        booked, _ = tariff.prices_as_sent(sent)
+        if booked.is_known:
+            text = booked.rates(1, NOW).text
+            rates[model] = (text.input, text.output, text.cache_read)
+    return rates
 
 
 @pytest.mark.parametrize(
@@ -62,6 +67,35 @@ def test_a_models_own_prices_come_first_and_discovery_counts_as_several_models()
     assert booked_rates(gossip(OPENAI, TYPED, ["gpt-5-pro"], modelDiscovery={})) == {"gpt-5-pro": PRO}
 
 
-def test_the_list_that_the_last_release_reads_has_no_price_missing():
-    (record,) = msgspec.msgpack.decode(gossip(OPENAI, {}, ["gpt-5-pro", {"name": "chat", "prices": TYPED}]))
-    assert [row[:3] for row in record[28]] == [["chat", 1, 2]]
+REGIONAL = "https://eu.api.openai.com/v1"
+LISTED_AS_PRO = {"listedAs": "gpt-5-pro"}
+
+
+@pytest.mark.parametrize("where", ["model", "upstream_rewrite"])
+@pytest.mark.parametrize(
+    ("endpoint", "spending", "sent", "rates"),
+    [
+        pytest.param(OPENAI, {}, "gpt-4.1-mini", MINI, id="not the namesake's rates"),
+        pytest.param(OPENAI, TYPED, "gpt-4.1-mini", (1, 2, 0.1), id="typed prices stay"),
+        pytest.param(OPENAI, LISTED_AS_PRO, "gpt-4.1-mini", MINI, id="a listed name comes before listedAs"),
+        pytest.param(OPENAI, LISTED_AS_PRO, "new", PRO, id="an unlisted one does not"),
+        pytest.param(OPENAI, TYPED, "new", (1, 2, None), id="and gets no rate of the namesake"),
+        pytest.param(AZURE, LISTED_AS_PRO, "gpt-4.1-mini", PRO, id="nor does a deployment's name"),
+        pytest.param(RELAY, LISTED_AS_PRO, "gpt-4.1-mini", PRO, id="nor one at an unknown URL"),
+        pytest.param(REGIONAL, {}, "gpt-5.4", (2.75, 16.5, 0.275), id="a regional host costs more"),
+        pytest.param(REGIONAL, TYPED, "gpt-5.4", (1, 2, 0.275), id="but for typed prices"),
+        pytest.param(REGIONAL, {}, "gpt-4.1-mini", MINI, id="and older models"),
+    ],
+)
+def test_a_renamed_model_is_priced_by_the_name_that_is_sent(where, endpoint, spending, sent, rates):
+    if where == "model":
+        booked = booked_rates(gossip(endpoint, spending, [{"name": "gpt-4o", "model": sent}]))
+    else:
+        booked = booked_rates(gossip(endpoint, spending, ["gpt-4o"]), sent)
+    assert booked == {"gpt-4o": rates}
+
+
+def test_a_stored_price_for_several_models_gives_way_to_the_listing_of_each_name_that_is_sent():
+    models = [{"name": "gpt-4", "model": "gpt-4.1-mini"}, {"name": "gpt-4o", "model": "new"}]
+    assert booked_rates(gossip(OPENAI, TYPED, models)) == {"gpt-4": MINI, "gpt-4o": (1, 2, None)}
+    assert booked_rates(gossip(OPENAI, TYPED, ["a", "b"]), "gpt-5-pro") == {"a": PRO, "b": PRO}
