@@ -38,8 +38,8 @@ def examples():
     for page in PAGES:
         piped = re.findall(r"(?ms)<<'?EOF'?\n(.*?)^EOF", "".join(blocks(page, "sh")))
         for index, text in enumerate((*blocks(page, "yaml"), *piped)):
-            # tests/real/test_workflows.py checks workflows, and the other is prometheus-adapter's format
-            if "runs-on" not in text and "seriesQuery" not in text:
+            # Workflows and alerts have their own tests, and the third is prometheus-adapter's format.
+            if not any(word in text for word in ("runs-on", "- alert:", "seriesQuery")):
                 yield pytest.param(
                     re.sub(r"\$\([^\n]*sha256\)", "a" * 64, text), id=f"{page.relative_to(ROOT)}-{index}"
                 )

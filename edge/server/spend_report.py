@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from edge.config.spending import Caps
 from edge.filters.usage.journal import Journal
 from edge.money.caps import Spend, matching_payees
-from edge.money.prices.tariffs import UNPRICED, Payee, Payer, Scope, Tariff
+from edge.money.prices.tariffs import UNPRICED, Payee, Payer, Tariff
 from edge.money.transaction import CommitResult
 from edge.telemetry.metrics import EdgeMetrics
 
@@ -66,13 +66,13 @@ class SpendReporter:
         values: Samples = {}
         for journal, tariff in self._tariffs():
             by_scope = journal.statement.estimated if only_estimates else journal.statement.spend
-            values |= _spend_samples(_labels(tariff), by_scope, tariff.payee)
+            values |= spend_samples(_labels(tariff), by_scope.get(tariff.payee, Spend()))
         return values
 
     def _read_caps(self) -> Samples:
         values: Samples = {}
         for _, tariff in self._tariffs():
-            values |= _cap_samples(_labels(tariff), tariff.spending)
+            values |= cap_samples(_labels(tariff), tariff.spending)
         return values
 
     def _read_accounts(self) -> Samples:
@@ -80,13 +80,13 @@ class SpendReporter:
         for journal, tariff in self._tariffs():
             if tariff.account:
                 account = Payer("account", tariff.account)
-                values |= _spend_samples((tariff.account,), journal.statement.spend, account)
+                values |= spend_samples((tariff.account,), journal.statement.spend.get(account, Spend()))
         return values
 
     def _read_account_caps(self) -> Samples:
         values: Samples = {}
         for _, tariff in self._tariffs():
-            values |= _cap_samples((tariff.account,), tariff.account_caps)
+            values |= cap_samples((tariff.account,), tariff.account_caps)
         return values
 
     def _tariffs(self) -> Iterator[tuple[Journal, Tariff]]:
@@ -101,11 +101,10 @@ def _labels(tariff: Tariff) -> tuple[str, ...]:
     return (tariff.payee.model, tariff.cluster or "none")
 
 
-def _spend_samples(labels: tuple[str, ...], by_scope: dict[Scope, Spend], scope: Scope) -> Samples:
-    spend = by_scope.get(scope, Spend())
+def spend_samples(labels: tuple[str, ...], spend: Spend) -> Samples:
     return {(*labels, "day"): spend.day, (*labels, "month"): spend.month}
 
 
-def _cap_samples(labels: tuple[str, ...], caps: Caps) -> Samples:
+def cap_samples(labels: tuple[str, ...], caps: Caps) -> Samples:
     by_period = {"day": caps.usd_per_day, "month": caps.usd_per_month}
     return {(*labels, period): usd for period, usd in by_period.items() if usd is not None}

@@ -24,6 +24,7 @@ from edge.money.storage.connection import UsageConnection
 from edge.money.storage.usage_file import Amounts, UsageFileError, is_writable, read_totals
 from edge.money.transaction import CommitResult, commit
 from edge.money.usage_ledger import UsageLedger
+from edge.server.budget_gauges import BudgetGauges
 from edge.server.first_sync import FirstSync
 from edge.server.runtime_config import RuntimeConfig
 from edge.server.spend_report import SpendReporter
@@ -58,6 +59,7 @@ class UsageSaver:
         self._metrics = metrics
         self._journals: list[Journal] = []
         self._reporter = SpendReporter(self._journals, metrics)
+        self._budget_gauges = BudgetGauges(wall, metrics)
         self._presences: dict[Journal, LivenessLock] = {}
         self._connections: dict[Journal, UsageConnection] = {}
         self._group = asyncio.TaskGroup()
@@ -78,6 +80,7 @@ class UsageSaver:
         for journal in self._journals:
             journal.tariffs = []
         self._log_news(config)
+        self._budget_gauges.follow(config)
         self._store = config.store
         self._needing_store = set()
         for usage in config.filters(Usage):
@@ -137,8 +140,9 @@ class UsageSaver:
         """
         try:
             async with self._group:
+                gauges = self._group.create_task(self._budget_gauges.run())
                 await self._save_until_stopped()
-                for task in self._last_months.values():
+                for task in (gauges, *self._last_months.values()):
                     task.cancel()
         finally:
             for connection in self._connections.values():

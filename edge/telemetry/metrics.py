@@ -79,6 +79,9 @@ REFUSALS = (
     "uri_too_long",
 )
 
+MAX_TENANTS = 100
+"""How many tenants have series of their spend, which bounds the number of series."""
+
 
 class EdgeMetrics:
     """Process-wide metrics that survive reloads. `active` counts requests in flight per listener."""
@@ -288,7 +291,10 @@ class EdgeMetrics:
         self.spending_caps: Reading = dict
         self.account_spending: Reading = dict
         self.account_caps: Reading = dict
+        self.tenant_spending: Reading = dict
+        self.tenant_caps: Reading = dict
         self.account = Label("account")
+        self.tenant = Label("tenant")
         period = Label("period", {"day", "month"})
         by_cap = (self.model, self.cluster, period)
         registry.gauge(
@@ -322,6 +328,21 @@ class EdgeMetrics:
             self.account,
             period,
             read=lambda: self.account_caps(),  # noqa: PLW0108 - the server replaces the attribute
+        )
+        registry.gauge(
+            "praxis_tenant_spending_usd",
+            "What a tenant with a budget has spent in this UTC day or month, with estimates for running "
+            f"requests. Only the {MAX_TENANTS} tenants nearest to a limit have it.",
+            self.tenant,
+            period,
+            read=lambda: self.tenant_spending(),  # noqa: PLW0108 - the server replaces the attribute
+        )
+        registry.gauge(
+            "praxis_tenant_spending_cap_usd",
+            "The budget that limits `praxis_tenant_spending_usd`; absent for a period without one.",
+            self.tenant,
+            period,
+            read=lambda: self.tenant_caps(),  # noqa: PLW0108 - the server replaces the attribute
         )
         self.spans = registry.counter(
             "praxis_trace_spans_total",

@@ -81,11 +81,14 @@ class TenantBudgets:
 
     def of(self, tenant: str) -> Caps:
         """Return the daily and monthly budget of *tenant*."""
+        per_day, per_month = self.limits_of(tenant)
+        return Caps(usd_per_day=per_day, usd_per_month=per_month)
+
+    def limits_of(self, tenant: str) -> tuple[float | None, float | None]:
+        """Return the same as two numbers, which is quicker for many tenants."""
         tenant = limited_name(tenant)
-        return Caps(
-            usd_per_day=self.per_day.get(tenant, self.per_day.get("default")),
-            usd_per_month=self.per_month.get(tenant, self.per_month.get("default")),
-        )
+        per_day = self.per_day.get(tenant, self.per_day.get("default"))
+        return per_day, self.per_month.get(tenant, self.per_month.get("default"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ from edge.server.owner_records import RecordsInFile
 from tests.edge.kit.redis_servers import PATIENT, USES_100, front, json_reply, quota_config, redis_server
 from tests.edge.kit.usage_files import add_usage
 from tests.kit.backends import backend
-from tests.kit.eventually import soon
+from tests.kit.eventually import becomes, soon
 from tests.kit.guides import blocks
 from tests.kit.ports import dead_port
 
@@ -622,3 +622,14 @@ async def test_a_request_waits_for_the_store_unless_a_free_server_can_take_it(
             await soon(lambda: len(usage.journal._store_deadlines) == 4, "all wait for the store")
             service.store.start()
     assert [reply.result().status_code for reply in replies] == [200] * 4
+
+
+async def test_a_tenants_gauges_cover_all_gateways(service):
+    busy, idle = await service.start("ab", usd_per_month=4, admin={"address": "127.0.0.1:0"})
+    await busy.statuses(3)
+    series = 'praxis_tenant_spending_usd{period="month",tenant="acme"} 3.0'
+
+    async def is_exported():
+        return series in (await idle.admin("/metrics")).text
+
+    await becomes(is_exported, True)
