@@ -23,6 +23,7 @@ from edge.config.short_expansion import expand_short_form
 from edge.config.short_form import ShortForm, conflicts, is_short_form
 from edge.config.validate import ValidationResult
 from edge.config.values import split_address
+from grid.contract.text import text_of
 from grid.telemetry.binding import may_bind
 
 
@@ -118,7 +119,7 @@ def read_text(file: FilesystemPath) -> str:
     try:
         with file.open("rb") as opened:
             content = opened.read(document.MAX_BYTES + 1)
-        return content.decode() if len(content) <= document.MAX_BYTES else content.decode(errors="replace")
+        return text_of(content) if len(content) <= document.MAX_BYTES else content.decode(errors="replace")
     except (OSError, UnicodeDecodeError) as error:
         why = error.strerror if isinstance(error, OSError) else "is not UTF-8"
         raise ConfigRejected([ConfigProblem(str(file), 0, 0, "", f"cannot be read: {why}")]) from None

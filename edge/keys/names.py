@@ -11,6 +11,8 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
+from grid.contract.text import text_of
+
 _LINE = re.compile(r"([0-9a-f]{64})\s+([A-Za-z0-9._-]{1,253})")
 
 
@@ -31,7 +33,7 @@ def read_names(keys_file: Path) -> dict[str, str]:
 
 def parse_names(content: bytes) -> dict[str, str]:
     names = {}
-    for line in content.decode("utf-8-sig", "replace").splitlines():
+    for line in text_of(content, "replace").splitlines():
         found = _LINE.fullmatch(line.strip())
         if found:
             names[found[1]] = found[2]

@@ -24,6 +24,7 @@ from forge.state import kept_data
 from forge.state.kept_data import KeptData
 from forge.state.location import is_gone
 from forge.state.model import State
+from forge.text import text_of
 
 
 class Retention(Frozen):
@@ -297,8 +298,8 @@ def _declared_retention(lab: LocatedLab) -> tuple[dict[Key, Kept], str]:
 
 def _word_that_may_keep(config: Path) -> str | None:
     try:
-        text = config.read_bytes()
+        text = text_of(config.read_bytes(), "replace")
     except OSError:
         return None
-    found = re.search(rb"\bkeep\b|\binclude(?=\W*:)", text)
-    return None if found is None else found[0].decode()
+    found = re.search(r"\bkeep\b|\binclude(?=\W*:)", text)
+    return None if found is None else found[0]

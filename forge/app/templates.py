@@ -12,6 +12,7 @@ from pathlib import Path
 
 from forge.errors import OperationFailed, UsageError
 from forge.spec.compose.sources import DEFAULT_FILES, is_compose_file
+from forge.text import text_of
 from forge.threads import IMPORT_LOCK
 
 _PACKAGES = Path(__file__).parents[2]
@@ -77,7 +78,7 @@ def is_compose(file: Path) -> bool:
     try:
         if file.name == "forge.yaml" or not file.is_file():
             return False
-        return is_compose_file(file.name, file.read_text("utf-8-sig", errors="replace"))
+        return is_compose_file(file.name, text_of(file.read_bytes(), "replace"))
     except OSError:
         return False
 

@@ -1,6 +1,5 @@
 """Parse the curl-style flags that set the method, headers and body of the sweep's `--url` request."""
 
-import codecs
 import os
 import re
 import sys
@@ -10,6 +9,7 @@ from pathlib import Path
 
 from forge.errors import UsageError
 from forge.frozen import Frozen
+from forge.text import text_of
 
 _WORD = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 _HEADER = re.compile(rf"({_WORD})(?::[ \t]*([^\x00-\x08\x0a-\x1f\x7f]*?)[ \t]*|;)")
@@ -72,8 +72,8 @@ def _form_data(value: str) -> bytes:
 def _header_lines(headers: Sequence[str]) -> Iterator[str]:
     for header in headers:
         if _is_file(header):
-            lines = _content(header).removeprefix(codecs.BOM_UTF8).splitlines()
-            yield from (os.fsdecode(line) for line in lines if line.strip())
+            lines = re.split(r"\r\n?|\n", text_of(_content(header), "surrogateescape"))
+            yield from (line for line in lines if line.strip())
         else:
             yield header
 

@@ -9,9 +9,8 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Protocol
 
-import webencodings
-
 from forge.frozen import Frozen
+from forge.text import text_of
 
 MAX_TEMPLATE_BYTES = 1024 * 1024
 """The maximum size of a template file, or of a file that forge.yaml includes."""
@@ -83,7 +82,7 @@ class FolderFiles(Frozen):
         try:
             if not target.is_file() or target.stat().st_size > MAX_TEMPLATE_BYTES:
                 return None
-            text, _ = webencodings.decode(target.read_bytes(), "utf-8", errors="strict")
+            text = text_of(target.read_bytes())
             return io.StringIO(text, newline=None).read()
         except OSError, UnicodeDecodeError:
             return None

@@ -10,7 +10,6 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-import webencodings
 import yaml
 
 from forge import kubeyaml
@@ -19,6 +18,7 @@ from forge.frozen import Frozen
 from forge.plan.objects import Object
 from forge.spec.parser.pasted import paste_problem
 from forge.spec.parser.text import lines_of
+from forge.text import text_of
 
 KUSTOMIZATION_FILES = frozenset({"kustomization.yaml", "kustomization.yml", "Kustomization"})
 
@@ -117,7 +117,7 @@ def identity(obj: Object) -> tuple[str, str, str, str]:
 
 def _read(file: str, data: bytes) -> Iterator[ManifestDocument | _Problem]:
     try:
-        text, _ = webencodings.decode(data, "utf-8", errors="strict")
+        text = text_of(data)
     except UnicodeDecodeError as error:
         line = data[: error.start].count(b"\n") + 1
         yield _Problem(Place(file, line, 1), "this is not UTF-8 text")

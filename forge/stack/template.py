@@ -9,8 +9,6 @@ from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
-import webencodings
-
 from forge.errors import OperationFailed
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.files import Files
@@ -31,6 +29,7 @@ from forge.spec.parser.nodes import Path
 from forge.spec.reuse.template_files import pieces
 from forge.spec.services import Service
 from forge.spec.typed_values import Typing, as_typed, path_below, whole_property
+from forge.text import text_of
 
 if TYPE_CHECKING:  # the model holds the step types, which use this module
     from forge.spec.model import Cluster, Environment
@@ -214,7 +213,7 @@ def render_file(path: str, values: Scope, files: Files) -> bytes:
     """Render a template file. Raises TemplateFailed, or OperationFailed if it is unreadable."""
     data = files.read(path)
     try:
-        text = webencodings.decode(data, "utf-8", errors="strict")[0]
+        text = text_of(data)
     except UnicodeDecodeError:
         raise TemplateFailed("FG0130", f"the template {path!r} is not UTF-8 text") from None
     try:

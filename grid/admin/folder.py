@@ -21,12 +21,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-import webencodings
 import yaml
 from cryptography.exceptions import UnsupportedAlgorithm
 
 from grid import atomic
 from grid.admin import git
+from grid.contract.text import text_of
 
 _MAX_BYTES = 1 << 20
 _MALFORMED = (ValueError, TypeError, LookupError, RecursionError, UnsupportedAlgorithm, yaml.YAMLError)
@@ -138,5 +138,4 @@ class GridFolder:
 
 def _plain_utf8(data: bytes) -> bytes:
     """Convert text from Windows tools, in UTF-16 or with a byte order mark, to plain UTF-8."""
-    text: str = webencodings.decode(data, "utf-8", errors="surrogateescape")[0]
-    return text.encode(errors="surrogateescape")
+    return text_of(data, "surrogateescape").encode(errors="surrogateescape")

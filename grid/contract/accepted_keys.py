@@ -5,9 +5,10 @@ Each line is one key in Base64, because a key may be any bytes.
 """
 
 import base64
-import codecs
 from collections.abc import Iterable
 from typing import Final
+
+from grid.contract.text import text_of
 
 SUFFIX: Final = ".accepted"
 MIN_KEY_BYTES: Final = 16  # a shorter key could be brute-forced
@@ -19,7 +20,7 @@ def parse_accepted(content: bytes) -> tuple[bytes, ...]:
     Raises ValueError, which gives the line number but not the line.
     """
     keys = []
-    for number, line in enumerate(content.removeprefix(codecs.BOM_UTF8).splitlines(), 1):
+    for number, line in enumerate(text_of(content, "replace").splitlines(), 1):
         if not line.strip():
             continue
         problem = f"line {number} must be a key of at least {MIN_KEY_BYTES} bytes, in Base64"

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from grid.contract.text import text_of
 from grid.folder import state
 from grid.folder.layout import RESOURCES, SECRETS, FolderError, StateError
 from grid.folder.manifests import KINDS, parse_manifests
@@ -128,7 +129,7 @@ def _named_in(content: bytes | str, in_force: Documents) -> tuple[Document, ...]
     """
     if isinstance(content, str):
         return ()
-    text = content.replace(b"\0", b"").decode(errors="replace")  # UTF-16 too
+    text = text_of(content, "replace")
     values = set(re.findall(r"""(?:kind|name)["']?\s*:\s*["']?([\w.-]+)""", text))
     return tuple(each for key, each in in_force.items() if {each["kind"], key.name} <= values)
 

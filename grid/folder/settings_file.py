@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from grid.contract.text import text_of
 from grid.folder.layout import SETTINGS, FolderError
 
 _VARIABLES = (
@@ -18,7 +19,7 @@ def read_variables(root: Path) -> dict[str, str]:
     """Return the variables in a site's `operator.env`. Blocks; raises OSError or FolderError."""
     path = root / SETTINGS
     variables = {}
-    for number, line in enumerate(path.read_text("utf-8-sig", "replace").splitlines(), 1):
+    for number, line in enumerate(text_of(path.read_bytes(), "replace").splitlines(), 1):
         setting = line.partition("#")[0].strip()
         if not setting:
             continue

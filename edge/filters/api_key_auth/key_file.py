@@ -13,6 +13,7 @@ from pydantic import ValidationError
 
 from edge.filters.api_key_auth.options import ApiKey, KeyFile
 from edge.filters.secret_reader import FilterConfigError, SecretReader
+from grid.contract.text import text_of
 
 _MAX_REVOKED_BYTES = 64 * 1024 * 1024  # a million keys
 _MAX_LINKS = 40  # as many as Linux follows
@@ -73,7 +74,7 @@ def read_revoked(keys_file: Path | str, reader: SecretReader) -> set[str]:
     file = revocations_file(keys_file)
     if not os.path.lexists(file):
         return set()
-    text = reader.read(str(file), "file", limit=_MAX_REVOKED_BYTES).decode("utf-8-sig", "replace")
+    text = text_of(reader.read(str(file), "file", limit=_MAX_REVOKED_BYTES), "replace")
     for number, line in enumerate(text.splitlines(), 1):
         if not re.fullmatch(r"([0-9a-f]{64})?", line.strip()):
             raise FilterConfigError(f"{file} is invalid: line {number} must be a key's SHA-256", "file")

@@ -2,11 +2,10 @@
 
 import re
 
-import webencodings
-
 from forge.errors import Place
 from forge.spec.problems import ConfigErrors, Problem, Severity
 from forge.spec.redaction.excerpts import unparsed_excerpt
+from forge.text import text_of
 
 MAX_BYTES = 4 * 1024 * 1024
 """The maximum size of a configuration file. A file of a thousand services has under 1 MiB."""
@@ -23,14 +22,13 @@ def lines_of(text: str) -> tuple[str, ...]:
 def decode(data: bytes, file: str) -> str:
     """The text of a configuration file, without a byte order mark.
 
-    Raises ConfigErrors when it is too large, neither UTF-8 nor marked as UTF-16, or holds
-    characters YAML forbids.
+    Raises ConfigErrors when it is too large, neither UTF-8 nor UTF-16, or holds characters YAML forbids.
     """
     if len(data) > MAX_BYTES:
         raise _decode_error(
             Place(file), f"the file is larger than {MAX_BYTES // 1024**2} MiB", "split the environment"
         )
-    text, is_whole = _text(data)
+    text, is_whole = _decoded(data)
     if not is_whole:
         raise _decode_error(_end_of(text, file), "a byte here is not UTF-8", "save the file as UTF-8")
     found = _UNREADABLE.search(text)
@@ -43,15 +41,15 @@ def decode(data: bytes, file: str) -> str:
     return text
 
 
-def _text(data: bytes) -> tuple[str, bool]:
+def _decoded(data: bytes) -> tuple[str, bool]:
     """Return the text up to the first invalid byte, and whether that is all of it.
 
     The UnicodeDecodeError is dropped, because it holds the whole file.
     """
     try:
-        return webencodings.decode(data, "utf-8", errors="strict")[0], True
+        return text_of(data), True
     except UnicodeDecodeError as error:
-        return error.object[: error.start].decode(error.encoding, "replace"), False
+        return error.object[: error.start].decode(error.encoding), False
 
 
 def _end_of(before: str, file: str) -> Place:

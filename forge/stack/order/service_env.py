@@ -3,12 +3,12 @@
 import io
 from collections.abc import Iterator
 
-import webencodings
 from dotenv.parser import parse_stream
 
 from forge.errors import UsageError
 from forge.plan.interfaces.files import Files
 from forge.spec.services import Service
+from forge.text import text_of
 
 
 def env_sources(service: Service) -> tuple[str, ...]:
@@ -47,7 +47,7 @@ def read_env_file(path: str, files: Files) -> Iterator[tuple[str, str]]:
 def read_text(path: str, files: Files) -> str:
     data = files.read(path)
     try:
-        text: str | None = webencodings.decode(data, "utf-8", errors="strict")[0]
+        text: str | None = text_of(data)
     except UnicodeDecodeError:
         text = None
     if text is None or "\0" in text:

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 from grid.admin.affinity_keys import read_held
 from grid.admin.folder import AdminError, GridFolder
 from grid.contract import probe_ticket
+from grid.contract.text import text_of
 from grid.tls import system_context
 
 _TIMEOUT_S = 120.0  # a server may first have to load the model
@@ -257,7 +258,7 @@ def _affinity_key(site_folder: Path | None) -> bytes:
 def _read_key(path: Path) -> str:
     """Read an API key from a file that holds the key or a whole `Authorization` header."""
     try:
-        words = path.read_text(encoding="utf-8-sig", errors="replace").split()
+        words = text_of(path.read_bytes(), "replace").split()
     except OSError as error:
         raise AdminError(f"cannot read the API key in {path}: {error.strerror}; pass --key-file") from None
     if not words or not re.fullmatch(r"[!-~]+", words[-1]):
