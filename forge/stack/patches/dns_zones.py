@@ -24,7 +24,11 @@ def keeping_own_zones(change: Object | Sequence[Any], live: Object) -> Object | 
     if not corefile:
         return change
 
+    users_text = without_marked_zones(corefile)
+
     def with_zones(text: object) -> object:
+        if text == users_text:
+            return corefile
         return with_marked_zones_of(corefile, text or "") if isinstance(text, str | None) else text
 
     if isinstance(change, dict):
@@ -37,7 +41,7 @@ def keeping_own_zones(change: Object | Sequence[Any], live: Object) -> Object | 
         import jsonpatch
         from jsonpointer import JsonPointerException, resolve_pointer
 
-    operations = [{"op": "add", "path": _POINTER, "value": without_marked_zones(corefile)}, *change]
+    operations = [{"op": "add", "path": _POINTER, "value": users_text}, *change]
     try:
         text = resolve_pointer(jsonpatch.apply_patch(live, operations), _POINTER, None)
     except jsonpatch.JsonPatchException, JsonPointerException, TypeError:
