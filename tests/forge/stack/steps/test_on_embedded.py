@@ -7,6 +7,7 @@ import stat
 import threading
 from base64 import b64decode
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -312,6 +313,15 @@ def test_exec_has_cluster_access_and_masks_secrets(lab: StepLab) -> None:
     assert '"current-context": "kind-pre-east"' in said
     assert "*** ***" in said
     assert secret not in said + repr(vars(caught.value))
+
+
+def test_exec_runs_without_showing_its_output_if_the_secrets_cannot_be_read(
+    lab: StepLab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    context = replace(lab.site(), read_clusters=lambda: "the output is withheld")
+    monkeypatch.setattr(lab, "site", lambda: context)
+    (result,) = lab.run("{type: exec, command: [echo, walnut], capture: word}")
+    assert (result.captures, lab.said[-2:]) == ({"word": "walnut"}, ["the output is withheld", "word = ***"])
 
 
 @pytest.mark.needs("kubectl")
