@@ -24,7 +24,7 @@ from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, at
 from forge.spec.parser.pasted import paste_problem
 from forge.spec.parser.text import MAX_BYTES, decode, lines_of
 from forge.spec.port_ranges import expand_port_ranges
-from forge.spec.problems import ConfigErrors, Excerpt, Problem, Severity, by_place
+from forge.spec.problems import STATUS_PATCH, ConfigErrors, Excerpt, Problem, Severity, by_place
 from forge.spec.procfile import PROCFILES
 from forge.spec.redaction.excerpts import unparsed_excerpt
 from forge.spec.reuse.errors import ReuseError
@@ -35,7 +35,6 @@ from forge.spec.shorthand import quote_env_values
 from forge.spec.skipped_steps import ignore_skipped_paths
 from forge.spec.source import Document, Source, file_name
 from forge.spec.validate import validate
-from forge.stack.patches import status
 
 
 class Loaded(Frozen):
@@ -177,7 +176,7 @@ def load_bytes(
     if validated.environment is not None:
         problems += check(validated.environment, source, files or NoFiles())
     if is_for_teardown:  # a patch that could not be applied is no reason to keep a lab
-        problems = [problem for problem in problems if problem.code != status.CODE]
+        problems = [problem for problem in problems if problem.code != STATUS_PATCH]
     # A mistake in a repeated or extended entry appears in every copy of the entry. It is reported only for
     # the first copy.
     if source.documents:

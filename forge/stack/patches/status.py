@@ -4,7 +4,6 @@ import json
 import shlex
 from typing import Any, Final
 
-CODE: Final = "FG0138"
 PROBLEM: Final = "a patch cannot write `status`, because the API server would drop it"
 
 

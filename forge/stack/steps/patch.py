@@ -13,7 +13,7 @@ from forge.plan.objects import Object, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
 from forge.spec.fields import Duration, NonBlank, StepLabel, field_error, missing_field_error
 from forge.spec.parser.nodes import Path
-from forge.spec.problems import Problem
+from forge.spec.problems import STATUS_PATCH, Problem
 from forge.spec.source import Source
 from forge.spec.typed_values import for_patch
 from forge.stack.coredns import mark_zones
@@ -83,7 +83,7 @@ class PatchStep(RunnableStep):
 
     def problems(self, environment: Environment, source: Source, path: Path) -> Iterable[Problem]:
         if advice := self._advice_on_status():
-            yield source.problem(status.CODE, status.PROBLEM, (*path, "patch"), help=advice)
+            yield source.problem(STATUS_PATCH, status.PROBLEM, (*path, "patch"), help=advice)
 
     def _advice_on_status(self) -> str:
         part = status.status_part(self.patch)
@@ -107,7 +107,7 @@ class PatchStep(RunnableStep):
     def run(self, task: StepTask) -> StepResult:
         """Wait for the objects and patch them. Raises Unhealthy FG0882 if none appears in time."""
         if advice := self._advice_on_status():  # a template has given the operation its path
-            raise UsageError(status.CODE, f"{task.name}: {status.PROBLEM}", hint=advice, changed=False)
+            raise UsageError(STATUS_PATCH, f"{task.name}: {status.PROBLEM}", hint=advice, changed=False)
         output = self.effect(task.resource)
         patch = saved.load(output, task.files) or SavedPatch(self.patch)
         objects = self._await_objects(task, patch)
