@@ -59,7 +59,7 @@ async def settle(gateway, call, stop_after_s=None):
     """Make a call. Return its status, the vendor's bill for it, and what the gateway has booked."""
     before = await gateway.spend()
     status = await gateway.ask(call, stop_after_s)
-    if status == 503:
+    if status in (404, 503):
         return status, 0, 0
     await gateway.vendor.ended.acquire()
     await asyncio.sleep(1)  # in virtual time, so all that was ready has run

@@ -64,6 +64,9 @@ class Vendor:
             await wire.writer.start_tls(self._tls)
             return
         asked = json.loads(request.body)
+        if asked["model"] not in self._rates:
+            await wire.send(response(404))
+            return
         if "metadata" not in asked:  # the gateway's probe
             usage, usd = self._usage(Call(asked["model"], "ping", 0, 1, False), 1)
             self.probes_usd += usd
