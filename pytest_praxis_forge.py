@@ -42,6 +42,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="Test even if the lab runs code or migrations from before an edit.",
     )
     add(
+        "--forge-accept-migrations",
+        "--accept-migrations",
+        action="store_true",
+        help="Record that the databases match the migrations, as after a reset.",
+    )
+    add(
         "--forge-bound",
         metavar="NAME=DURATION",
         action="append",

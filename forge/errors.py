@@ -31,6 +31,7 @@ class ForgeError(Exception):
             not worth reporting.
         place: The file position of the cause.
         detail: Extra lines, such as tool output or logs, already redacted.
+        snippet: Lines for the user to copy. They are printed last, and without a margin.
     """
 
     exit_code: ClassVar[int] = 1
@@ -54,6 +55,7 @@ class ForgeError(Exception):
         self.changed = changed
         self.place = place
         self.detail = detail
+        self.snippet: tuple[str, ...] = ()
 
 
 class OperationFailed(ForgeError):

@@ -9,3 +9,6 @@ include:
   - compose.yaml
 spec:
   wait: true  # `up` fails unless everything becomes ready
+  services:
+    - name: balancer
+      restartOnChange: [nginx.conf]

@@ -20,6 +20,7 @@ spec:
       image: python:3.15-slim
       network: environment
       args: [python3, /app/server.py, "{{ server }}"]
+      restartOnChange: [app]
       volumes:
         - source: app
           target: /app
@@ -39,6 +40,7 @@ spec:
         - proxy
         - "{{ services.primary.address }}"
         - "{{ services.standby.address }}"
+      restartOnChange: [app]
       volumes:
         - source: app
           target: /app

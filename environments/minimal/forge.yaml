@@ -17,6 +17,7 @@ spec:
       image: python:3.15-slim
       network: environment
       args: [python3, /app/store.py]
+      restartOnChange: [app/store.py]
       volumes:
         - {source: app, target: /app, readOnly: true}
       ports:
@@ -28,6 +29,7 @@ spec:
       network: environment
       dependsOn: [store]
       args: [python3, /app/web.py]
+      restartOnChange: [app/web.py]
       env:
         STORE_URL: "http://{{ services.store.address }}:8081"
       volumes:

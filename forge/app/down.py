@@ -47,6 +47,7 @@ from forge.app.secrets import all_secrets
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError, UsageError
 from forge.frozen import Frozen
+from forge.host import cache_files
 from forge.host.files import LabFiles
 from forge.plan.causes import Reason, because
 from forge.plan.data_safety.deletion_policy import CLUSTER_DELETE, DOWN, DeletionPolicy
@@ -416,7 +417,9 @@ def _run(
     deletions = DeletionPolicy(DOWN)
     has_kept_data = bool(plan.kept or unseen_volumes(lab, state, observed, retention))
     if not state.runtime:
-        state_cleanup.delete_state(lab.store, state.kept, has_kept_data=has_kept_data)
+        state_cleanup.delete_state(
+            lab.store, state.kept, has_kept_data=has_kept_data, has_database=_has_migrated_file(lab)
+        )
         return RunOutcome((), {}, {}, {})
     journal.activity.begin("down", len(plan.actions))
     outcome = _remove(lab, journal, plan, observed, deletions, how)
@@ -442,7 +445,9 @@ def _run(
     )
     if retention.removes_tests(state):
         has_kept_data |= restore_after_tests(lab.state_dir)
-    state_cleanup.delete_state(lab.store, state.kept, has_kept_data=has_kept_data)
+    state_cleanup.delete_state(
+        lab.store, state.kept, has_kept_data=has_kept_data, has_database=_has_migrated_file(lab)
+    )
     registry.unregister(state.owner.environment_id)
     return outcome
 
@@ -507,3 +512,18 @@ def _secrets_for_undo(lab: LocatedLab, journal: Journal) -> frozenset[str]:
         return all_secrets(lab, skip_unreachable=True).texts()
     except ForgeError:
         return frozenset(journal.state.secret_captures)
+
+
+def _has_migrated_file(lab: LocatedLab) -> bool:
+    """Whether the lab has run migrations, and a database lies in the user's own folders."""
+    record = cache_files.read(lab.state_dir / state_cleanup.APPLIED_SCRIPTS).get("", {})
+    entries = [one for one in record.values() if isinstance(one, dict)] if isinstance(record, dict) else []
+    if not any(entry.get("files") or entry.get("tried") for entry in entries):
+        return False
+    with IMPORT_LOCK:
+        from forge.app.stores import database_files
+
+    try:
+        return bool(database_files(lab.load().environment.spec, lab.root.resolve()))
+    except ForgeError:
+        return True  # the next `up` drops the record if nothing holds data

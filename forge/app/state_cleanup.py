@@ -57,12 +57,15 @@ def runtime_entries(store: StateStore, kept: Collection[str]) -> list[Path]:
     return [store.directory / "runtime" / name for name in store.kept() if name not in kept]
 
 
-def delete_state(store: StateStore, kept: Collection[str], *, has_kept_data: bool) -> None:
+def delete_state(
+    store: StateStore, kept: Collection[str], *, has_kept_data: bool, has_database: bool = False
+) -> None:
     """Delete the lab's state file and the other files that Forge generated in the state directory.
 
     The lock file stays, and so do the entries of the `runtime` folder that *kept* lists. With
     *has_kept_data*, which says that `down` has kept a volume or other data, `--name` and the values of
     `--set` stay too, because one may be the password to that data. .gitignore stays while anything else does.
+    The record of migrations stays with such data, or with a database in the user's folders (*has_database*).
     """
     for path in runtime_entries(store, kept):
         if path.is_dir() and not path.is_symlink():
@@ -78,7 +81,7 @@ def delete_state(store: StateStore, kept: Collection[str], *, has_kept_data: boo
     patterns = list(_GENERATED_FILES)
     if not keeps_overrides:
         patterns.append(OVERRIDES_FILE)
-    if not has_kept_data:
+    if not has_kept_data and not has_database:
         patterns.append(APPLIED_SCRIPTS)
     for pattern in patterns:
         for file in store.directory.glob(pattern):

@@ -13,6 +13,7 @@ from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
 from forge.app.reconcile.volumes_for_tests import volumes_of_tests
 from forge.app.restarts.jobs import Jobs
+from forge.app.restarts.service_code import LabCode
 from forge.app.restarts.tracker import RestartTracker
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.app.systems import system_of
@@ -36,6 +37,7 @@ from forge.plan.restarts.planning import JobRepeats, RestartTrigger
 from forge.plan.values import Allocation, Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
 from forge.render.details import why_down
+from forge.spec.model import EnvironmentSpec
 from forge.state.lock import current_holder
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK, in_background, parallel_map
@@ -105,11 +107,10 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
         for key in keys
     )
     if is_declared:
-        if desired_state is not None:
-            # Tests rebuild an image without repeating its job, which is no drift while its own files stay.
-            jobs = Jobs(lab, desired_state.spec.spec, desired, observed, state)
-            desired = jobs.spared(JobRepeats.FOR_ITS_OWN_FILES)
-        triggers = RestartTracker(lab.state_dir, live_state, desired, clusters, observed).triggers()
+        code = LabCode(lab, desired_state.spec.spec if desired_state else EnvironmentSpec(), state.key)
+        # Tests rebuild an image without repeating its job, which is no drift while its own files stay.
+        desired = Jobs(code, desired, observed, state).spared(JobRepeats.FOR_ITS_OWN_FILES)
+        triggers = RestartTracker(code, live_state, desired, clusters, observed).triggers()
         rows = tuple(_with_changed_inputs(one, triggers) for one in rows)
         rows = tuple(_with_missing_sources(one, live, adapters) for one in rows)
     last = state.last_operation

@@ -7,11 +7,12 @@ project in `source/`. The result does not depend on the installation.
 import json
 import re
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from forge.errors import OperationFailed, UsageError
 from forge.spec.compose.sources import DEFAULT_FILES, is_compose_file
+from forge.spec.init import USUALLY_UNREAD, ignore_edits_line
 from forge.text import text_of
 from forge.threads import IMPORT_LOCK
 
@@ -66,6 +67,22 @@ def template_files(name: str, config: Path) -> dict[Path, bytes]:
                 files[path] = _into_source(included)
         files |= _project_files(config.parent / "source")
     return {config: text, **files}
+
+
+def with_ignored_edits(text: str, folder: Path, included: Sequence[str]) -> str:
+    """Add `ignoreEdits` for a project's tests and README to a new forge.yaml.
+
+    A name is left out if an *included* file has it in a path, since a server may then read those files.
+    """
+    files = [*(folder / name for name in included), *folder.glob("*compose.override.y*ml")]
+    written = "\n".join(text_of(file.read_bytes(), "replace") for file in files if file.is_file())
+    patterns = []
+    for pattern in USUALLY_UNREAD:
+        names = [re.escape(path.name) for path in folder.glob(pattern.lstrip("/"))]
+        in_a_path = [rf"\b{name}\b" if "." in name else rf"\./{name}\b|\b{name}/" for name in names]
+        if names and not re.search("|".join(in_a_path), written):
+            patterns.append(pattern)
+    return text + ignore_edits_line(patterns)
 
 
 def find_compose_file(folder: Path) -> str | None:

@@ -71,7 +71,7 @@ class DrillRun(FaultRun):
 
     def report(self) -> Report:
         result = self._result
-        edits = edit_lines(self.unread_edits, self.edited_code, self.rounds.system)
+        edits = edit_lines(self.edited_code, self.rounds.system)
         return Report(
             result.passes,
             [*summary_lines(result), *edits],

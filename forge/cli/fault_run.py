@@ -25,16 +25,15 @@ from forge.fault_run import probes, wording
 from forge.fault_run.curl_flags import PLAIN_GET, RequestShape
 from forge.fault_run.reset import ResetMethod
 from forge.fault_run.rounds import Rounds
-from forge.fault_run.stale_lab import restarts_for_edits
-from forge.fault_run.waits import Timing, failure_text, require_an_answer
+from forge.fault_run.waits import Timing, failure_text
 from forge.frozen import Frozen
 from forge.host.ignored_folders import make_ignored_folder
 from forge.notes import WarningNote, note_of
-from forge.plan.restarts.command_files import scripts_of
 from forge.plan.values import Plan
 from forge.render.plan import plan_lines
 from forge.sweep.selection import select
 from forge.sweep.targets import foresee_experiments
+from forge.testing.old_code import OldCodeGuard
 from forge.testing.sharing import SharedLab
 
 
@@ -83,7 +82,6 @@ class FaultRun(ABC):
 
     Attributes:
         edited_code: The changed files that did not stop the run, as with `--ignore-edits`, by service.
-        unread_edits: Services that were not restarted, each with its newer mounted files.
         request_timeout_s: The time limit of a request. A drill changes it after its baseline.
     """
 
@@ -94,17 +92,12 @@ class FaultRun(ABC):
         self.status = StatusLine(console)
         self.landing = probes.Landing()
         self.edited_code: Mapping[str, Sequence[str]] = {}
-        self.unread_edits: Sequence[tuple[str, Sequence[str]]] = ()
-        rounds.scripts = scripts_of(flags.command or "", Path.cwd())
+        self._guard = OldCodeGuard(rounds.located, ignores_edits=flags.ignores_edits, command=rounds.command)
         self.request_timeout_s = flags.request_timeout_s or probes.TIMEOUT_S
 
     @abstractmethod
     def restartable(self, services: Collection[str]) -> set[str]:
         """Return those of the services that the run may kill or restart anyway."""
-
-    def stops_for_mounted_code(self) -> bool:
-        """Whether a container's edited mounts count as edited code, instead of only being listed."""
-        return False
 
     @abstractmethod
     def inject_faults(self, probe: probes.Probe) -> None:
@@ -141,7 +134,7 @@ class FaultRun(ABC):
             with raise_on_signal(self.console.note_from_signal), _warnings_shown(self.console):
                 _bring_up(rounds, self.console, flags)
                 with open_probe() as probe, closing(self.status):
-                    self._read_edits(probe)
+                    self._read_edits()
                     self.landing.is_settled = bool(self.landing.paths)
                     self.inject_faults(probe)
         except SignalInterrupt as interrupt:
@@ -212,36 +205,26 @@ class FaultRun(ABC):
         hint = f"for example: praxis-forge fault {self.rounds.command} --url http://127.0.0.1:8080/"
         raise UsageError("FG0941", "pass either --url or --command", hint=hint, changed=False)
 
-    def _read_edits(self, probe: probes.Probe) -> None:
-        """Restart the services whose code or mounted files changed after they started.
+    def _read_edits(self) -> None:
+        """Restart the edited services that the run will kill or restart anyway.
 
-        A service is restarted only if the run will kill or restart it anyway. Raises Unhealthy FG0945 if
-        another runs old code, unless `--ignore-edits` was given.
+        Raises Unhealthy FG0945 for any other edit that would stop a test. An attachment only gets a warning.
         """
         rounds = self.rounds
-        newer = rounds.newer_files()
-        code = rounds.edited_code(with_mounts=bool(newer) and self.stops_for_mounted_code())
-        edited = {one.service for one in newer if one.are_edits}
-        if rounds.survey.reset_method is ResetMethod.RESTART:
-            outdated = {one.service for one in newer} | code.files.keys()
-            killed = outdated - rounds.facts.tmpfs.keys() - rounds.facts.jobs
-            restarted = killed
-        else:
-            outdated = (edited | code.files.keys()) - rounds.facts.jobs
-            killed = self.restartable(outdated) if outdated and rounds.system.traits.is_declared else set()
-            restarted = edited & killed
-        restarted |= restarts_for_edits(
-            code.files, killed, ignores_edits=self.flags.ignores_edits, command=rounds.command
-        )
-        self.edited_code = {name: files for name, files in code.all_files().items() if name not in restarted}
-        self.unread_edits = [(one.service, one.names) for one in newer if one.service not in restarted]
+        edits, stale = self._guard.edited_servers()
+        restarted: set[str] = set()
+        if stale and rounds.system.traits.is_declared and not self.flags.ignores_edits:
+            restarted = stale.keys() - rounds.facts.jobs
+            if rounds.survey.reset_method is ResetMethod.RESTART:
+                restarted -= rounds.facts.tmpfs.keys()
+            else:
+                restarted = self.restartable(restarted)
+        if rounds.facts.services:
+            self._guard.check_as_it_is(restarted)
+        self.edited_code = {name: files for name, files in edits.items() if name not in restarted}
         if restarted:
-            has_old_code = bool(restarted & code.files.keys())
-            if not has_old_code:  # old code may fail the very request that the edit repairs
-                require_an_answer(rounds, probe, self.flags.timing.recovery_s)
-            reason = "edited code" if has_old_code else "newer mounted files"
             self.console.note(
-                f"restarting {', '.join(sorted(restarted))} for {reason}. {wording.ENTRYPOINTS}"
+                f"restarting {', '.join(sorted(restarted))} for edited code. {wording.ENTRYPOINTS}"
             )
             rounds.restart(sorted(restarted))
 

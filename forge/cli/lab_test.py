@@ -4,7 +4,6 @@ The lab is started, shared and removed by the same rules as in the pytest plugin
 """
 
 import os
-import shlex
 import tempfile
 import time
 from collections.abc import Sequence
@@ -37,7 +36,6 @@ from forge.host import foreground
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import TEST, UP
 from forge.plan.reports.run import RunOutcome
-from forge.plan.restarts.command_files import scripts_of
 from forge.plan.services.one_offs import OneOff
 from forge.plan.values import Phase, Plan
 from forge.spec.lifetime import Lifetime
@@ -68,6 +66,7 @@ class LabTest(Frozen):
     logs: Path
     keep: bool
     ignores_edits: bool = False
+    accepts_migrations: bool = False
 
     def run(self) -> int:
         """Run the test command in the lab, clean up, and return the exit code.
@@ -127,12 +126,13 @@ class LabTest(Frozen):
             return exit_code(error), not is_refusal
 
     def _guard(self) -> OldCodeGuard:
+        lab, needed = self.lab, None
         if isinstance(self.command, OneOff):
             lab = self._lab_with(self.command.service)
             needed = one_offs.needed_services(lab, self.command.service)
-            return OldCodeGuard(lab, ignores_edits=self.ignores_edits, only=needed)
-        scripts = scripts_of(shlex.join(self.command), Path.cwd())
-        return OldCodeGuard(self.lab, ignores_edits=self.ignores_edits, scripts=scripts)
+        return OldCodeGuard(
+            lab, ignores_edits=self.ignores_edits, accepts_migrations=self.accepts_migrations, only=needed
+        )
 
     def _lab_with(self, service: str) -> LocatedLab:
         """Return the lab, set to load a service and its dependencies even if their Compose profile is off."""

@@ -37,14 +37,6 @@ class SweepRun(FaultRun):
         targets = {one.target for one in chosen if one.fault == FaultMode.KILL and not one.skip_reason}
         return {name for name in services if f"service/{name}" in targets}
 
-    def stops_for_mounted_code(self) -> bool:
-        """True if kills are left out for the data's sake. A kill target would load its edits first."""
-        if self.rounds.has_made_lab or not self.rounds.system.traits.is_declared:
-            return False
-        flags = self.flags
-        chosen = select(self._possible_experiments(), flags.only, flags.skipped, flags.expected)
-        return any(one.is_unrequested and one.target.startswith("service/") for one in chosen)
-
     def has_begun(self) -> bool:
         return bool(self._result.rows)
 
@@ -54,7 +46,6 @@ class SweepRun(FaultRun):
     def report(self) -> Report:
         result = self._result
         result.edited_code = self.edited_code
-        result.unread_edits = self.unread_edits
         hold_s = self.flags.timing.hold_s
         return Report(
             result.passes,

@@ -4,7 +4,7 @@ probes, curl_flags   build the request, from a URL or a command
 patterns             matches the arguments that select targets
 survey, reset        inspect the lab, and decide whether it may be reset
 workloads            lists the workloads, and the data that a fault would delete
-stale_lab            declines a lab with a failed service or with outdated code
+stale_lab            declines a lab with a failed service
 rounds, discard      start the lab, and reset it between rounds
 attached_rounds      does the same job for an attachment, which it never resets
 waits, health        decide whether the lab works, or has had its time to recover

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from forge.app.faults.workloads import replicas
+from forge.app.stores import saves_nothing, store_of
 from forge.fault_run.callers import Part
-from forge.fault_run.stores import saves_nothing, store_of
 from forge.fault_run.workloads import Workload, command_of, has_data_volume, loss_with_pod, pod_spec
 from forge.plan.faults.records import KINDS
 from forge.plan.objects import Object

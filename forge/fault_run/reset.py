@@ -10,7 +10,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from forge.fault_run.stores import saves_nothing
+from forge.app.stores import saves_nothing
+from forge.fault_run.stale_lab import Failure
 from forge.frozen import Frozen
 from forge.plan.data_safety.folders import LAB_FOLDER
 from forge.plan.services.volumes import is_named_volume
@@ -34,7 +35,7 @@ class LabFacts:
         older: The services, writable volumes and clusters that existed before the sweep.
         running: The services that were running before the sweep.
         exited: The services that had exited in a running lab. The sweep does not start them.
-        failed: The exited services that count as failed, each with a phrase such as "exited with 1". Any
+        failed: The exited services that count as failed, each with how it ended. Any
             entry stops the sweep.
         jobs: The services that are declared as jobs, or were seen to complete.
         data: A description of existing data that a job might overwrite, or an empty string.
@@ -50,7 +51,7 @@ class LabFacts:
     older: Sequence[Key] = ()
     running: set[str] = field(default_factory=set)
     exited: set[str] = field(default_factory=set)
-    failed: dict[str, str] = field(default_factory=dict)
+    failed: dict[str, Failure] = field(default_factory=dict)
     jobs: set[str] = field(default_factory=set)
     data: str = ""
     written: Sequence[str] = ()

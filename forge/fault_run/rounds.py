@@ -15,9 +15,8 @@ from forge.app import lab as labs
 from forge.app import services, stop, up
 from forge.app.adapters import Adapters
 from forge.app.live_services import observe_services
-from forge.app.restarts.edited_code import EditedCode, find_edited_code
-from forge.app.restarts.service_code import is_known_server
 from forge.app.run_options import RunListener, RunOptions
+from forge.app.stores import is_store, store_of
 from forge.app.systems import system_of
 from forge.app.systems.base import System
 from forge.fault_run import discard, logs
@@ -27,8 +26,7 @@ from forge.fault_run.health import Restart
 from forge.fault_run.parts import part_of_service, part_of_workload
 from forge.fault_run.reset import LabFacts, LabSurvey, ResetMethod, survey_of
 from forge.fault_run.stale_lab import failed_services_error
-from forge.fault_run.stores import store_of
-from forge.fault_run.survey import NewerFiles, admit, find_facts, images_with_mounted_edits, newer_files
+from forge.fault_run.survey import admit, find_facts, images_with_mounted_edits
 from forge.fault_run.workloads import (
     lasting_volumes,
     list_items,
@@ -46,7 +44,6 @@ from forge.plan.reports.run import RunOutcome
 from forge.plan.reports.status import LabStatus
 from forge.plan.values import Key, Phase, Plan
 from forge.spec.lifetime import Lifetime
-from forge.spec.procfile import is_named_like_a_server
 
 _POLL_S = 0.3
 _STAY_UP_S = 0.5
@@ -63,7 +60,6 @@ class Rounds:
         command: `sweep` or `drill`, for messages.
         facts: The observations that decide whether the lab may be reset.
         kept_images: The images that are not built again, because only mounted files have changed.
-        scripts: The files of `--command`, which are not the code of the services.
         is_halted: True while the sweep has ended services for a reset, and has not started them again yet.
         check_runs: For each Unix time at which `status` began to run the health checks, when they ended.
     """
@@ -78,9 +74,7 @@ class Rounds:
     ) -> None:
         self.located = located
         self.command = command
-        self.scripts: Collection[Path] = ()
         self._may_restart = may_restart
-        self._began = time.time()
         self._runner = Runner(located, replace(options, repeats_one_offs=False, is_test=True))
         self._timeline = Timeline(self._runner)
         self._mounts: dict[str, MountWatch] = {}
@@ -153,7 +147,10 @@ class Rounds:
         prepared = up.plan(lab, lambda _: None, options)
         self.facts = find_facts(prepared)
         if self.facts.failed:
-            raise failed_services_error(self.facts.failed, self.edited_code().files, self.command)
+            live = {key.name: one for key, one in prepared.observed.items() if key.kind == "service"}
+            raise failed_services_error(
+                self.facts.failed, prepared.jobs.code.edited_servers(live), self.command
+            )
         self.kept_images = images_with_mounted_edits(prepared)
         if self.facts.exited or self.kept_images:
             self._leave_alone(self.facts.exited)
@@ -172,35 +169,14 @@ class Rounds:
         keys = frozenset(Key("service", name) for name in names)
         self._runner.options = replace(self._runner.options, left_alone=keys | self.kept_images)
 
-    def edited_code(self, *, with_mounts: bool = False) -> EditedCode:
-        """Return the source files that were edited after a service started, which still runs old code."""
-        live = observe_services(self.located, is_quick=True).live
-        return find_edited_code(self.located, live, self._began, self.scripts, with_mounts=with_mounts)
-
     def stateless_services(self) -> set[str]:
         """Return the services that are neither jobs nor known stores, and keep no data in a tmpfs."""
         facts = self.facts
         found = set()
         for service in facts.services:
-            is_store = store_of(service.image or "", facts.commands[service.name]) or is_known_server(service)
-            if not is_store and not is_named_like_a_server(service.name):
+            if not is_store(service) and not store_of("", facts.commands[service.name]):
                 found.add(service.name)
         return found - facts.jobs - facts.tmpfs.keys()
-
-    def newer_files(self) -> list[NewerFiles]:
-        """Return the mounted files that changed after their service started, and that it may not have read.
-
-        Only services that were running before the sweep are checked.
-        """
-        live = observe_services(self.located, is_quick=True).live
-        found: list[NewerFiles] = []
-        for service in self.facts.services:
-            if service.name in self.facts.running & live.keys():
-                started_at = live[service.name].started_at or math.inf
-                found += newer_files(
-                    self.located.root, service, started_at, self.facts, may_restart=self._may_restart
-                )
-        return found
 
     def has_nodes(self, cluster: str) -> bool:
         """Return True if Forge can run commands on the nodes of this `existing` cluster."""

@@ -5,21 +5,17 @@ from pathlib import Path
 
 from forge.api import Lab
 from forge.app.reconcile.prepare import PreparedPlan
-from forge.app.user_folders import folder_in_use, user_folders
+from forge.app.stores import first_with_data
+from forge.app.user_folders import folder_in_use
 from forge.errors import UsageError
 from forge.fault_run.reset import LabFacts, edited_programs, emptied_stores, repeated_jobs, written_volumes
-from forge.fault_run.stale_lab import failure_of
-from forge.fault_run.stores import first_with_data
+from forge.fault_run.stale_lab import Failure, failure_of
 from forge.fault_run.workloads import losses_by_step
-from forge.frozen import Frozen
 from forge.host.data_folders import holds_data
-from forge.host.file_lists import is_in_a_database
-from forge.host.mount_writes import changed_files
 from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.images.build_inputs import edited_images_in_use
 from forge.plan.readiness.lifetimes import completed_services
 from forge.plan.resources import ImageResource
-from forge.plan.restarts.source_files import is_written_by_programs
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Key, Phase, RecordPhase
 from forge.spec.lifetime import Lifetime
@@ -110,7 +106,7 @@ def _has_exited(key: Key, prepared: PreparedPlan) -> bool:
     return not live.is_active and live.phase is not Phase.BROKEN
 
 
-def _failures(exited: Collection[str], prepared: PreparedPlan) -> Iterator[tuple[str, str]]:
+def _failures(exited: Collection[str], prepared: PreparedPlan) -> Iterator[tuple[str, Failure]]:
     """Yield the name and the cause of each exited service whose absence prevents the sweep."""
     lifetimes = prepared.desired_state.spec.spec.lifetimes
     for key, record in prepared.state.resources.items() if prepared.state else ():
@@ -161,50 +157,3 @@ def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab, command: str = "swe
         what = f"the {command} does not run a job or apply an edit that may change older data"
         hint = f"if that is safe, run `praxis-forge up`, and then {command} again"
         raise UsageError("FG0874", what, why="\n".join(risks), hint=hint, changed=False)
-
-
-class NewerFiles(Frozen):
-    """Mounted files that have changed since a service started.
-
-    Attributes:
-        are_edits: True if the mount is not a folder that a service can write to, so the files count as the
-            user's edits.
-    """
-
-    service: str
-    names: Sequence[str]
-    are_edits: bool
-
-
-def newer_files(
-    root: Path, service: Service, started_at: float, facts: LabFacts, *, may_restart: bool
-) -> Iterator[NewerFiles]:
-    """Yield, for each of a service's bind mounts, the files that changed after the Unix time *started_at*.
-
-    Logs, database files and swap files are ignored. Nothing is yielded for a service with
-    `restartOnChange: []`, which reloads its files by itself.
-
-    Args:
-        may_restart: True if the user passed `--restart`. For a service without an image, any newer file in
-            the lab's
-            folder then counts, whether or not git tracks it.
-    """
-    written: set[Path] = set()
-    for one in facts.services:
-        written.update(path for path in user_folders(one, root).values() if path.is_dir())
-    mounts = {(root / mount.source).resolve(): mount.target for mount in service.volumes if mount.source}
-    is_process = not service.image and service.name not in facts.jobs
-    if may_restart and is_process and service.restart_on_change is None:
-        mounts.setdefault(root, "")
-    # `restartOnChange: []` says that the service reloads its files by itself.
-    if service.restart_on_change == ():
-        return
-    for path, target in mounts.items():
-        names = []
-        for file in changed_files(path, started_at):
-            is_data = holds_data(file, target if path in written else "")
-            is_by_product = is_written_by_programs(file.name) or file.name in (".keep", ".gitkeep")
-            if not is_by_product and not is_data and not is_in_a_database(file, path):
-                names.append(file.name)
-        if names:
-            yield NewerFiles(service.name, names, are_edits=path not in written)

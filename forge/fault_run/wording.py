@@ -16,17 +16,10 @@ def first_few(names: Sequence[str]) -> str:
     return f"{shown} and {others} more" if others > 0 else shown
 
 
-def edit_lines(
-    unread: Sequence[tuple[str, Sequence[str]]], edited_code: Mapping[str, Sequence[str]], system: System
-) -> Iterator[str]:
-    """Yield a sentence for each service that may not have read its mounted files or its edited code."""
-    for service, files in unread:
-        yield (
-            f"{first_few(files)} had changed since {service} started. "
-            f"If that is an edit that it must read, run {system.restart_command([service])}."
-        )
+def edit_lines(edited_code: Mapping[str, Sequence[str]], system: System) -> Iterator[str]:
+    """Yield the warning about the services that may not have read their edited files, if there are any."""
     if edited_code:
-        yield f"Warning: {edit_warning(edited_code)}."
+        yield f"Warning: {edit_warning(edited_code, system.restart_command(edited_code))}."
 
 
 def printable(text: str) -> str:

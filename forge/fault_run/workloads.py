@@ -5,9 +5,9 @@ from contextlib import closing
 from datetime import datetime
 
 from forge.api import Item, ItemHealth, Lab
+from forge.app.stores import may_hold_data
 from forge.errors import Unhealthy
 from forge.fault_run.health import Restart
-from forge.fault_run.stores import may_hold_data
 from forge.frozen import Frozen
 from forge.plan.faults.records import KINDS, POD, FaultTarget, TargetType
 from forge.plan.objects import Object

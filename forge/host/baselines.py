@@ -10,7 +10,7 @@ import hashlib
 import json
 import os
 from collections.abc import Iterable, Iterator
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 
 from pydantic import BaseModel, ValidationError
@@ -18,9 +18,12 @@ from pydantic import BaseModel, ValidationError
 from forge import atomic
 from forge.frozen import Frozen
 from forge.host import cache_files, git_files
-from forge.host.file_lists import Listing, Scope, changed_at, list_files
+from forge.host.file_lists import GitStatus, Listing, Scope, changed_at, list_files
+from forge.plan.restarts.source_files import has_code_suffix
 
 _MISSING = "missing"
+_MAX_READS = 2000
+"""The most files that one listing reads. Any other file that git has no digest for is judged by its time."""
 
 
 class Baseline(BaseModel, defer_build=True):
@@ -29,6 +32,7 @@ class Baseline(BaseModel, defer_build=True):
     Attributes:
         listings: By scope and path, the name of a stored `Listing`. The services of one `up` share those.
         files: The digests of single files, such as those that its command names. They overrule the listings.
+        generated: The git-ignored files that were written during the command that started it.
         built_from: For a job, a hash of each input of its image.
         volumes: By mount path, the image that filled an anonymous volume, and a digest of those files.
     """
@@ -36,6 +40,7 @@ class Baseline(BaseModel, defer_build=True):
     started_at: float = 0.0
     listings: dict[str, str] = {}
     files: dict[str, str] = {}
+    generated: list[str] = []
     built_from: dict[str, str] = {}
     volumes: dict[str, tuple[str, str]] = {}
 
@@ -52,7 +57,7 @@ class Edit(Frozen):
     """A file that was changed, added or deleted. It counts as new unless a baseline had it."""
 
     path: Path
-    is_tracked: bool
+    status: GitStatus
     is_new: bool
 
 
@@ -67,7 +72,12 @@ class Baselines:
 
     def _list(self, top: Path, scope: Scope) -> Listing:
         listing = list_files(top, scope, self._state_dir)
-        return {path: (self._keyed(digest), is_tracked) for path, (digest, is_tracked) in listing.items()}
+        unread = [path for path, (digest, _) in listing.items() if not digest and scope is Scope.PROJECT]
+        for path in sorted(unread, key=has_code_suffix, reverse=True)[:_MAX_READS]:
+            status = listing[path][1]
+            may_be_upload = status is not GitStatus.TRACKED and not has_code_suffix(path)
+            listing[path] = git_files.blob_id(Path(path), small_only=may_be_upload), status
+        return {path: (self._keyed(digest), status) for path, (digest, status) in listing.items()}
 
     def digests(self, paths: Iterable[Path]) -> dict[str, str]:
         return {
@@ -85,6 +95,14 @@ class Baselines:
         except ValidationError:
             return Baseline()
 
+    def _all(self) -> Iterator[Baseline]:
+        for file in self._state_dir.glob("cache/start-of-*.json"):
+            yield self.read(file.stem.removeprefix("start-of-"))
+
+    @cached_property
+    def generated(self) -> set[str]:
+        return {path for baseline in self._all() for path in baseline.generated}
+
     def _file(self, service: str) -> Path:
         return self._state_dir / f"cache/start-of-{service}.json"
 
@@ -101,9 +119,7 @@ class Baselines:
 
     def prune(self) -> None:
         """Delete the listings that no baseline needs."""
-        needed: set[str] = set()
-        for file in self._state_dir.glob("cache/start-of-*.json"):
-            needed.update(self.read(file.stem.removeprefix("start-of-")).listings.values())
+        needed = {name for baseline in self._all() for name in baseline.listings.values()}
         for file in self._state_dir.glob("cache/files-*.json"):
             if file.name not in needed:
                 atomic.remove(file)
@@ -119,13 +135,13 @@ class Baselines:
         now = self.listing(top, scope)
         gone = [path for path in before.keys() - now.keys() if f"{path}/".startswith(f"{top}/")]
         for path in (*now, *(path for path in gone if not os.path.lexists(path))):
-            old, was_tracked = before.get(path, ("", False))
-            new, is_tracked = now.get(path, ("", was_tracked))
+            old, old_status = before.get(path, ("", GitStatus.UNTRACKED))
+            new, status = now.get(path, ("", GitStatus(old_status)))
             is_same = is_current and new and new == baseline.files.get(path, old)
             if not is_same and changed_at(path) > max(run.started_at, run.ended_at):
-                yield Edit(Path(path), is_tracked, is_new=path not in before)
+                yield Edit(Path(path), status, is_new=path not in before)
 
-    def among(self, run: Run, paths: Iterable[Path]) -> Iterator[Edit]:
+    def among(self, run: Run, paths: Iterable[Path]) -> Iterator[Path]:
         """Yield those of some single files that were changed or deleted since a start.
 
         A file that did not exist then is left out, because the service has probably created it.
@@ -138,4 +154,4 @@ class Baselines:
         for path, digest in self.digests(files).items():
             existed = before.get(path, digest) != _MISSING
             if existed and not (digest and digest == before.get(path)):
-                yield Edit(Path(path), is_tracked=False, is_new=False)
+                yield Path(path)

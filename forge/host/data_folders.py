@@ -2,6 +2,7 @@
 
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 _DATA_PATH = re.compile(r"^/(var/lib|bitnami)/|(data|/db|/storage|/store)(/|$)")
@@ -22,27 +23,32 @@ def holds_data(path: Path, target: str) -> bool:
     It does if it has a database's files or an unreadable folder, or if it is mounted at a *target* such as
     /data and has a file other than source code and caches.
     """
+    return any(data_files(path, target))
+
+
+def data_files(path: Path, target: str) -> Iterator[Path]:
+    """Yield the files and unreadable folders for which `holds_data` is true."""
     is_data_path = bool(_DATA_PATH.search(target)) and not _SETTINGS_PATH.search(target)
-    return _has_data(path, _DEPTH, is_any_file_data=is_data_path)
+    return _find_data(path, _DEPTH, is_any_file_data=is_data_path)
 
 
-def _has_data(path: Path, depth: int, *, is_any_file_data: bool) -> bool:
+def _find_data(path: Path, depth: int, *, is_any_file_data: bool) -> Iterator[Path]:
     try:
         names = os.listdir(path)  # noqa: PTH208 - `iterdir` raises only later
     except NotADirectoryError:
-        if _SOURCE_FILE.fullmatch(path.name):
-            return False
-        return is_any_file_data or _DATABASE_FILE.fullmatch(path.name) is not None
+        if not _SOURCE_FILE.fullmatch(path.name) and (
+            is_any_file_data or _DATABASE_FILE.fullmatch(path.name)
+        ):
+            yield path
     # A database in a container runs as another user and makes its folder private, so an unreadable folder is
     # a sign of data.
     except PermissionError:
-        return True
+        yield path
     except OSError:
-        return False
-    if depth == 0:
-        return is_any_file_data
-    return any(
-        _has_data(path / name, depth - 1, is_any_file_data=is_any_file_data)
-        for name in names
-        if not _NO_DATA.fullmatch(name)
-    )
+        return
+    else:
+        if depth == 0 and is_any_file_data:
+            yield path
+        for name in names if depth else ():
+            if not _NO_DATA.fullmatch(name):
+                yield from _find_data(path / name, depth - 1, is_any_file_data=is_any_file_data)

@@ -3,30 +3,32 @@
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from enum import Enum, auto
+from enum import Enum, IntEnum, auto
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
 from forge.host import git_files
 from forge.plan.restarts.editor_files import is_editor_file
-from forge.plan.restarts.source_files import (
-    BY_PRODUCTS,
-    DATABASE_MARKERS,
-    is_worth_reading,
-    is_written_by_programs,
-)
+from forge.plan.restarts.source_files import BY_PRODUCTS, has_code_suffix, is_written_by_programs
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
     from pathspec import GitIgnoreSpec
 
-_NOT_THE_PROJECTS = frozenset({"pyvenv.cfg", "CACHEDIR.TAG", *DATABASE_MARKERS})
+_MARKERS = ("/pyvenv.cfg", "/CACHEDIR.TAG", "/PG_VERSION", "/ibdata1", "/WiredTiger")
 """The files that mark a folder as a virtual environment, a cache or a database."""
-_MAX_READS = 2000
-"""The most files that one listing reads. Any other file that git has no digest for is judged by its time."""
 
-type Listing = dict[str, tuple[str, bool]]
-"""By absolute path, a file's git blob id, or "" if it was not read, and whether git tracks the file."""
+
+class GitStatus(IntEnum):
+    """What git makes of a file. Baselines store the number."""
+
+    UNTRACKED = 0
+    TRACKED = 1
+    IGNORED = 2
+
+
+type Listing = dict[str, tuple[str, GitStatus]]
+"""By absolute path, a file's git blob id, or "" if it was not read, and its status."""
 type _IgnoreRules = Sequence[tuple[int, GitIgnoreSpec]]
 """The .gitignore files above a folder, each with the length of its own folder's path."""
 
@@ -35,66 +37,71 @@ class Scope(Enum):
     """Which files below a path count. Only the files of a project are read: a mount may hold secrets."""
 
     MOUNT = auto()  # all but an editor's swap files
-    SOURCES = auto()  # nor caches, logs, databases, or what git ignores
-    PROJECT = auto()  # nor, outside git, hidden folders and virtual environments
+    SOURCES = auto()  # nor untracked by-products, ignored folders, or ignored files that are no code
+    PROJECT = auto()  # nor other repositories or, outside git, hidden folders
 
 
 def list_files(top: Path, scope: Scope, state_dir: Path) -> Listing:
-    """Return the files at or below a path."""
-    is_in_git = scope is Scope.PROJECT and git_files.sees(top)
+    """Return the files at or below a path. It reads none, so only git's index supplies digests."""
+    is_in_git = scope is not Scope.MOUNT and git_files.sees(top)
+    listing: Listing = {}
+    if not is_in_git or scope is Scope.SOURCES:
+        listing = {path: ("", status) for path, status in walk(top, scope, state_dir) if status is not None}
     if is_in_git:
-        listing = git_files.files_below(top, BY_PRODUCTS)
-    else:
-        listing = {path: ("", False) for path, is_folder in walk(top, scope, state_dir) if not is_folder}
-    if scope is not Scope.PROJECT:
-        return listing
-    reads = 0
-    for path, (digest, is_tracked) in listing.items():
-        if not digest and (is_tracked or is_worth_reading(path)):
-            listing[path] = git_files.blob_id(Path(path)), is_tracked
-            reads += 1
-            if reads == _MAX_READS:
-                break
+        for path, (digest, is_tracked) in git_files.files_below(top, BY_PRODUCTS).items():
+            is_hidden = is_editor_file(path.rpartition("/")[2]) or path.startswith(f"{state_dir}/")
+            if is_tracked or (scope is Scope.PROJECT and not is_hidden):
+                listing[path] = digest if scope is Scope.PROJECT else "", GitStatus(is_tracked)
+        for path in git_files.ignored_files(top, has_code_suffix):
+            if not any(map(is_written_by_programs, Path(path).relative_to(top).parts)):
+                listing[path] = "", GitStatus.IGNORED
+        marked = tuple(path[: path.rindex("/") + 1] for path in listing if path.endswith(_MARKERS))
+        for path in [path for path in listing if path.startswith(marked)]:
+            if listing[path][1] is not GitStatus.TRACKED:
+                del listing[path]
     return listing
 
 
-def walk(top: Path, scope: Scope, state_dir: Path) -> Iterator[tuple[str, bool]]:
-    """Yield *top* and each path below it, with whether that is a folder."""
+def walk(top: Path, scope: Scope, state_dir: Path) -> Iterator[tuple[str, GitStatus | None]]:
+    """Yield *top* and each path below it. A folder has no status, and no file counts as tracked."""
     if top.is_file():
-        yield str(top), False
-    skipped = git_files.ignored_paths(top) if scope is Scope.SOURCES and top.is_dir() else set()
+        yield str(top), GitStatus.UNTRACKED
     # The user may list a build's output, such as dist/, which git ignores as a whole. Its files must count.
-    if str(top) in skipped:
-        skipped.clear()
-    skipped.add(str(state_dir))
+    is_in_git = scope is Scope.SOURCES and git_files.sees(top)
+    skipped = {str(state_dir), *(git_files.ignored_paths(top) if is_in_git else ())} - {str(top)}
     is_left_out = is_editor_file if scope is Scope.MOUNT else is_written_by_programs
-    markers = {Scope.MOUNT: (), Scope.SOURCES: DATABASE_MARKERS, Scope.PROJECT: _NOT_THE_PROJECTS}[scope]
     rules_in: dict[str, _IgnoreRules] = {}
     for folder, folders, files in os.walk(top):
-        if any(marker in files for marker in markers):
+        rules = rules_in.get(folder.rpartition("/")[0], ())
+        if scope is not Scope.MOUNT and any(marker[1:] in files for marker in _MARKERS):
             folders.clear()
             continue
-        rules = rules_in.get(folder.rpartition("/")[0], ())
+        if scope is not Scope.MOUNT and not is_in_git:
+            rules = rules_in[folder] = (*rules, *_ignore_rules(folder)) if ".gitignore" in files else rules
         if scope is Scope.PROJECT:
             folders[:] = [name for name in folders if not name.startswith(".")]
-            rules = rules_in[folder] = (*rules, *_ignore_rules(folder)) if ".gitignore" in files else rules
         folders[:] = [name for name in folders if not is_left_out(name) and f"{folder}/{name}" not in skipped]
         folders[:] = [name for name in folders if not _is_ignored(f"{folder}/{name}/", rules)]
-        yield folder, True
-        for name in files:
-            path = f"{folder}/{name}"
-            if not is_left_out(name) and path not in skipped and not _is_ignored(path, rules):
-                yield path, False
+        yield folder, None
+        for path in (f"{folder}/{name}" for name in files if not is_left_out(name)):
+            if path not in skipped and not _is_ignored(path, rules):
+                yield path, GitStatus.UNTRACKED
+            elif has_code_suffix(path) and not is_in_git and not _is_ignored(f"{folder}/any", rules):
+                yield path, GitStatus.IGNORED
 
 
 def _ignore_rules(folder: str) -> _IgnoreRules:
+    with suppress(OSError, ValueError):
+        lines = Path(folder, ".gitignore").read_text(encoding="utf-8-sig").splitlines()
+        return [(len(folder) + 1, gitignore_spec(lines))]
+    return []
+
+
+def gitignore_spec(lines: Sequence[str]) -> GitIgnoreSpec:
     with IMPORT_LOCK:
         from pathspec import GitIgnoreSpec
 
-    with suppress(OSError, ValueError):
-        lines = Path(folder, ".gitignore").read_text(encoding="utf-8-sig").splitlines()
-        return [(len(folder) + 1, GitIgnoreSpec.from_lines(lines))]
-    return []
+    return GitIgnoreSpec.from_lines(lines)
 
 
 def _is_ignored(path: str, rules: _IgnoreRules) -> bool:
@@ -111,14 +118,3 @@ def changed_at(path: str | Path) -> float:
         return os.stat(path).st_ctime  # noqa: PTH116 - `cp -p` and `mv` keep an old mtime
     parent = PurePosixPath(path).parent
     return changed_at(str(parent)) if parent.name else 0.0
-
-
-def is_in_a_database(file: Path, top: Path) -> bool:
-    """Return True if a file lies in a database's data directory, at or below the folder *top*."""
-    for folder in file.parents:
-        if not folder.is_relative_to(top):
-            break
-        # Unlike `Path.exists`, this does not raise for a folder that a container has closed to other users.
-        if any(os.path.exists(folder / marker) for marker in DATABASE_MARKERS):  # noqa: PTH110
-            return True
-    return False

@@ -3,7 +3,7 @@
 import hashlib
 import os
 import shutil
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from forge.host import command
@@ -11,6 +11,7 @@ from forge.host import command
 _TIMEOUT_S = 30.0
 _SUBMODULE = "160000"
 _MAX_BYTES = 4 * 2**20
+_SMALL_BYTES = 2**16
 _OF_A_HOOK = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
 """The variables that git sets for a hook. If one runs Forge, they would select the hook's repository."""
 
@@ -55,19 +56,24 @@ def ignored_paths(folder: Path) -> set[str]:
     return {str(folder / name) for name in _paths(folder, "ls-files", *flags)}
 
 
+def ignored_files(folder: Path, is_wanted: Callable[[str], bool]) -> list[str]:
+    """Return the wanted files that git ignores, except in folders where it would ignore any file."""
+    files = [path for path in filter(is_wanted, ignored_paths(folder)) if os.path.isfile(path)]  # noqa: PTH113
+    probes = {path: f"{path.rpartition('/')[0]}/any" for path in files}
+    asked = ("-c", "core.quotePath=false", "check-ignore", "--", *set(probes.values()))
+    ignored = set(_git(folder, *asked).splitlines() if files else ())
+    return [path for path in files if probes[path] not in ignored]
+
+
 def is_ignored(path: Path) -> bool:
     """Return True if a file or folder lies in a repository that ignores it."""
     return bool(_git(path.parent, "check-ignore", "--", f"./{path.name}"))
 
 
-def is_tracked(path: Path) -> bool:
-    return bool(_git(path.parent, "--literal-pathspecs", "ls-files", "--", path.name))
-
-
-def blob_id(path: Path) -> str:
+def blob_id(path: Path, *, small_only: bool = False) -> str:
     """Return the digest that git's index would hold for a file, or "" if the file is large or unreadable."""
     try:
-        if not path.is_file() or path.stat().st_size > _MAX_BYTES:
+        if not path.is_file() or path.stat().st_size > (_SMALL_BYTES if small_only else _MAX_BYTES):
             return ""
         content = path.read_bytes()
     except OSError:

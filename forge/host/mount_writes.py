@@ -31,14 +31,6 @@ class MountWatch:
         return self._is_written
 
 
-def changed_files(path: Path, since: float) -> list[Path]:
-    """List the files at or below *path* whose ctime is later than the Unix time *since*.
-
-    Unreadable folders, .git, .forge and __pycache__ are skipped, and so is the rest of a very large tree.
-    """
-    return sorted(file for file, at in _Listing(path).changed_at.items() if at > since)
-
-
 class _Listing:
     """A snapshot of a path: the change time of each file below it, and 0 for each folder.
 

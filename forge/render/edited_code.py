@@ -3,6 +3,7 @@
 import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum
 from itertools import chain, groupby
 
 from forge.errors import Unhealthy
@@ -10,8 +11,7 @@ from forge.plan.data_safety.losses import list_files
 from forge.plan.readiness.lifetimes import command_to_run
 
 _FILES_SHOWN = 10
-_KEEPS = "and the database keeps what ran then"
-_BY_HAND = "A database in a folder of yours must be emptied by hand"
+_ACCEPT = "`praxis-forge test --accept-migrations -- true`"
 
 
 def edit_lines(
@@ -39,106 +39,122 @@ def restart_command(services: Collection[str]) -> str:
     return f"`praxis-forge service restart {' '.join(sorted(services))}`"
 
 
-def edit_warning(files_by_service: Mapping[str, Sequence[str]]) -> str:
-    """Return a warning that services may run old code, with the edited files and a restart command.
-
-    It is for a test or sweep that ran although files were edited after the services started.
-    """
+def edit_warning(files_by_service: Mapping[str, Sequence[str]], restart: str) -> str:
+    """Return the warning of a test or sweep that ran although files were edited. *restart* is the command."""
     edits = "; ".join(edit_lines(files_by_service))
-    return f"the lab may run old code: {edits}. To load the edits, run {restart_command(files_by_service)}"
+    return f"the lab may run old code: {edits}. To load the edits, run {restart}"
 
 
-def reset_warning(job: str, scripts: Sequence[str], gone: Collection[str], stores: Collection[str]) -> str:
-    """Return the warning of `up` about migrations that no new run of their job can apply or undo."""
-    edits = "; ".join(edit_lines({job: scripts}, "ran", gone))
-    by_hand = f". {_BY_HAND}" if "" in stores else ""
-    return f"{edits}, {_KEEPS}. To reset it, which deletes its data, run {_reset_command(stores)}{by_hand}"
+def schema_lines(scripts: Sequence[str], gone: Collection[str]) -> list[str]:
+    lines = edit_lines({"the lab's": scripts}, "data was made", gone)
+    return [f"{line}, and a database keeps what ran then" for line in lines]
 
 
-def _reset_command(stores: Collection[str]) -> str:
-    return f"`{' '.join(['praxis-forge down -v', *(() if '' in stores else sorted(stores))])}`"
+class Role(Enum):
+    """What a service is taken for, with the comment that its `restartOnChange` gets."""
+
+    SERVER = "tests then restart it; write [] if it reloads itself"
+    STORE = "tests then restart it; write [] if it rewrites these files"
+    REWRITING_STORE = "it rewrites its own settings"
+    MIGRATOR = "tests then repeat this job"
+    JOB = "only the files in its command count; if it migrates, list that folder"
+
+
+@dataclass(slots=True)
+class EditSettings:
+    """Settings to suggest for forge.yaml. *services* has the paths for each `restartOnChange`."""
+
+    root: str = ""
+    ignore_edits: list[str] = field(default_factory=list)
+    services: dict[str, tuple[Role, list[str]]] = field(default_factory=dict)
+
+    def lines(self) -> list[str]:
+        lines = [f"  root: {self.root}"] if self.root else []
+        if self.ignore_edits:
+            lines.append(f"  ignoreEdits: {json.dumps(self.ignore_edits)}  # files that no service reads")
+        if self.services:
+            lines.append("  services:")
+        for name, (role, paths) in self.services.items():
+            spelt = name if name[0].isalpha() and name not in ("true", "false", "null") else json.dumps(name)
+            lines += [f"    - name: {spelt}", f"      restartOnChange: {json.dumps(paths)}  # {role.value}"]
+        return (
+            ["", "To say once which edits matter, merge this into forge.yaml:", "", "spec:", *lines]
+            if lines
+            else []
+        )
 
 
 @dataclass(slots=True)
 class OldCode:
-    """The edits that stop a test, by service.
+    """The edits that stop a test, a sweep or a drill. The mappings are by service.
 
     Attributes:
+        settings: The finished jobs whose settings have changed.
+        unapplied: The new migrations, by a service that may apply them.
         scripts: The migrations and init scripts that only a reset can apply or undo.
-        stores: The services that this reset must empty. "" stands for one that is unknown.
         volumes: The anonymous volumes that hide the files of a rebuilt image.
         gone: Those of the files that no longer exist.
-        shared: What may hold the stores' data, and is also used by a lab that tests start.
-        has_named_volumes: Whether each of the stores has one, which a plain `down` keeps.
+        stores, databases, deleted: The services and files that hold data, and what a whole `down -v` deletes.
     """
 
     servers: dict[str, list[str]] = field(default_factory=dict)
     jobs: dict[str, list[str]] = field(default_factory=dict)
-    scripts: dict[str, list[str]] = field(default_factory=dict)
-    stores: set[str] = field(default_factory=set)
-    has_init_scripts: bool = False
+    settings: set[str] = field(default_factory=set)
+    unapplied: dict[str, list[str]] = field(default_factory=dict)
+    scripts: list[str] = field(default_factory=list)
     volumes: dict[str, list[str]] = field(default_factory=dict)
     gone: set[str] = field(default_factory=set)
-    shared: set[str] = field(default_factory=set)
-    has_named_volumes: bool = False
+    stores: Sequence[str] = ()
+    databases: Sequence[str] = ()
+    deleted: Sequence[str] = ()
 
-    def error(self, sources: Mapping[str, Sequence[str]]) -> Unhealthy:
-        """Return the error FG0945. *sources* has the paths to suggest for each `restartOnChange`."""
-        jobs = {name: files for name, files in self.jobs.items() if name not in self.scripts}
-        why = [*edit_lines(self.servers, gone=self.gone), *edit_lines(jobs, "ran", self.gone)]
-        why += [f"{line}, {_KEEPS}" for line in edit_lines(self.scripts, "ran", self.gone)]
+    def __bool__(self) -> bool:
+        return any((self.servers, self.jobs, self.settings, self.unapplied, self.scripts, self.volumes))
+
+    def error(self, command: str, all_jobs: Collection[str], settings: EditSettings) -> Unhealthy:
+        """Return the error FG0945. *command* is `test`, `sweep` or `drill`."""
+        servers, jobs = dict(self.servers), dict(self.jobs)
+        for name, files in self.unapplied.items():
+            edits = jobs if name in all_jobs else servers
+            edits[name] = sorted({*edits.get(name, ()), *files})
+        why = schema_lines(self.scripts, self.gone)
+        why += [*edit_lines(servers, gone=self.gone), *edit_lines(jobs, "ran", self.gone)]
+        why += [f"the settings of {name} changed after it ran" for name in sorted(self.settings)]
         for name, targets in self.volumes.items():
             why.append(
                 f"the new image of {name} has other files in {', '.join(targets)} than its anonymous volume"
             )
-        parts = (self.servers, jobs, self.scripts, self.volumes)
-        files = sorted(set(chain.from_iterable(chain.from_iterable(part.values() for part in parts))))
-        verb = "loaded" if self.servers or self.volumes else "applied"
-        what = f"the lab has not {verb} your edits of {list_files(files)}, so the test did not begin"
-        return Unhealthy(
-            "FG0945", what, why="\n".join(why), hint=self._hint(jobs), detail=self._lines_to_paste(sources)
-        )
+        names = sorted(set(chain(self.scripts, *servers.values(), *jobs.values(), *self.volumes.values())))
+        names += [f"the settings of {name}" for name in sorted(self.settings)]
+        verb = "loaded" if servers or self.volumes else "applied"
+        what = f"the lab has not {verb} your edits of {list_files(names)}, so the {command} did not begin"
+        hint = self._hint(command, servers.keys() - self.volumes.keys(), jobs.keys() | self.settings)
+        error = Unhealthy("FG0945", what, why="\n".join(why), hint=hint, detail=tuple(self._data_lines()))
+        error.snippet = tuple(settings.lines())
+        return error
 
-    def _hint(self, jobs: Collection[str]) -> str:
-        commands = []
-        notes = []
+    def _hint(self, command: str, servers: Collection[str], jobs: Collection[str]) -> str:
+        runs = [f"`praxis-forge down {' '.join(sorted(self.volumes))}`"] if self.volumes else []
+        runs += [command_to_run(jobs)] if jobs else []
+        runs += [restart_command(servers)] if servers else []
+        hint = f"run {' and '.join(runs)} and {command} again" if runs else f"{command} again"
         if self.scripts:
-            commands.append(_reset_command(self.stores))
-            notes.append("That reset deletes the database's data")
-            if self.shared:
-                shared = " and ".join(sorted(self.shared))
-                notes.append(f"Tests share {shared} with you, also after `down`, so copy what you must keep")
-            elif self.has_named_volumes:
-                notes.append("To keep it, run `praxis-forge down`: tests then get empty volumes")
-            if "" in self.stores:
-                notes.append(_BY_HAND)
-            if not self.has_init_scripts and self.gone.isdisjoint(chain(*self.scripts.values())):
-                notes.append(
-                    f"If you have rolled the migration back, {command_to_run(self.scripts)} is enough"
-                )
-        # After a reset of the whole lab, the test starts everything anew.
-        if self.volumes and "" not in self.stores:
-            commands.append(f"`praxis-forge down {' '.join(sorted(self.volumes))}`")
-            notes.append("`down SERVICE` deletes what the service has written to its anonymous volumes")
-        if jobs and "" not in self.stores:
-            commands.append(command_to_run(jobs))
-        servers = self.servers.keys() - self.volumes.keys() - self.stores
-        if servers and "" not in self.stores:
-            commands.append(restart_command(servers))
-        run = f"run {' and '.join(commands)} and test again, or pass --ignore-edits to test the lab as it is"
-        return ". ".join([run, *notes])
+            flag = "with --accept-migrations" if command == "test" else f"after {_ACCEPT}"
+            hint = f"reset the database that has this schema, or roll it back by hand. Then {hint} {flag}"
+        hint += f", or pass --ignore-edits to {command} the lab as it is"
+        if self.volumes:
+            hint += ". `down SERVICE` deletes what the service has written to its anonymous volumes"
+        if self.scripts or self.unapplied:
+            hint += ". If a file is no migration, add it to spec.ignoreEdits, or set spec.migrations"
+        elif self.servers or self.jobs:
+            hint += ". If no service reads a file, add it to spec.ignoreEdits"
+        return hint
 
-    def _lines_to_paste(self, sources: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
-        def entries(title: str, paths: Mapping[str, Sequence[str]]) -> list[str]:
-            lines = [
-                f"    - {{name: {name}, restartOnChange: {json.dumps(paths[name])}}}"
-                for name in sorted(paths)
-            ]
-            return ["", title, *lines] if paths else []
-
-        once = dict.fromkeys(self.jobs.keys() | self.scripts.keys(), ())
-        return (
-            *entries("To have tests restart a server after an edit, set this in spec.services:", sources),
-            *entries("If it reloads itself, set this instead:", dict.fromkeys(sources, ())),
-            *entries("If these edits need no new run, as for a seed, set this in spec.services:", once),
-        )
+    def _data_lines(self) -> list[str]:
+        if not self.scripts:
+            return []
+        lines = [f"  service {name}, which `praxis-forge down -v {name}` empties" for name in self.stores]
+        lines += [f"  {name}, which only you can delete" for name in self.databases]
+        deleted = ", ".join(self.deleted) or "no volume"
+        whole = f"A whole `praxis-forge down -v` removes all services, and deletes {deleted}."
+        return ["", "These hold data:", *lines, whole] if lines else ["", whole]

@@ -34,7 +34,7 @@ def error_text(error: ForgeError, *, coloured: bool = False) -> str:
     ]
     notes = [("help", error.hint), ("note", _change_note(error.changed)), ("note", explain_line(error.code))]
     lines += [_note(style, "   ", word, text) for word, text in notes if text]
-    return "\n".join(lines)
+    return "\n".join([*lines, *map(clean, error.snippet)])
 
 
 def config_errors_text(error: ConfigErrors, *, coloured: bool = False) -> str:

@@ -5,6 +5,7 @@ It is either an example lab, or a lab that includes the user's Compose file or P
 
 import json
 import re
+from collections.abc import Sequence
 
 from forge.spec.compose.choice import NO_FLAGS
 from forge.spec.compose.project import ComposeRequest
@@ -16,6 +17,9 @@ from forge.spec.show import yaml_text
 SCHEMA_FILE = "forge.schema.json"
 SCHEMA_COMMENT = f"# yaml-language-server: $schema={SCHEMA_FILE}\n"
 """The first line with which an editor finds the schema, for completion and checks."""
+
+USUALLY_UNREAD = ("/tests", "/test", "/conftest.py", "/test_*.py", "/README.md")
+"""The patterns that Forge suggests for `ignoreEdits`, if the project has such files."""
 
 _STARTER = """\
 # A lab for praxis-forge: two small web servers, one waiting for the other.
@@ -129,6 +133,15 @@ def compose_starter(file: str, choice: ComposeRequest = NO_FLAGS) -> str:
         ]
         written = "\n    ".join(lines)
     return _WITH_COMPOSE.format(file=written)
+
+
+def ignore_edits_line(patterns: Sequence[str]) -> str:
+    """Return the line to append to a forge.yaml that ends with its `spec`, or "" if there are no patterns."""
+    if not patterns:
+        return ""
+    return (
+        f"  ignoreEdits: {json.dumps(list(patterns))}  # no service reads these, so an edit stops no test\n"
+    )
 
 
 def starter(name: str = "lab") -> str:

@@ -4,11 +4,12 @@ Services, images, steps and certificates have their own modules. Checks across f
 forge/spec/rules.
 """
 
+import re
 from collections.abc import Mapping
 from operator import not_
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import Field, WithJsonSchema, model_validator
+from pydantic import AfterValidator, Field, WithJsonSchema, model_validator
 
 from forge.spec.certificates import Certificates, GeneratedSecret, Input
 from forge.spec.fields import (
@@ -38,6 +39,7 @@ from forge.spec.links import Links
 from forge.spec.registry import Registry
 from forge.spec.services import NamedVolume, PortMapping, Service
 from forge.spec.stacks import DeferredStack
+from forge.threads import IMPORT_LOCK
 
 API_VERSION = "forge.praxis.dev/v1alpha1"
 
@@ -46,6 +48,25 @@ _OR_PATH = WithJsonSchema({"anyOf": [{"type": "object"}, {"type": "string"}]})
 
 The loader replaces a path by the content of its file before validation.
 """
+
+
+def _check_pattern(pattern: str) -> str:
+    # git would never match `./tests`, and pathspec has no classes such as [[:alpha:]].
+    is_valid = pattern.strip() not in ("", "!") and not pattern.startswith("./") and "[[" not in pattern
+    if is_valid and ("[" in pattern or "\\" in pattern):
+        with IMPORT_LOCK:
+            from pathspec import GitIgnoreSpec
+
+        try:
+            GitIgnoreSpec.from_lines([pattern])
+        except ValueError, re.PatternError:
+            is_valid = False
+    if not is_valid:
+        raise field_error("FG0104", "invalid pattern", 'write it as in .gitignore, such as /tests or "*.md"')
+    return pattern
+
+
+IgnorePattern = Annotated[Text, AfterValidator(_check_pattern)]
 
 
 class Metadata(SpecModel):
@@ -192,6 +213,18 @@ class EnvironmentSpec(SpecModel):
         default=(),
         exclude_if=not_,
         description="Sources of mounts that services may write while the included Compose project does too.",
+    )
+    ignore_edits: tuple[IgnorePattern, ...] = Field(
+        default=(),
+        exclude_if=not_,
+        description="Files that no service reads, as gitignore patterns relative to this file. "
+        "An edit there stops no test, and restarts nothing.",
+    )
+    migrations: tuple[RelativePath, ...] = Field(
+        default=(),
+        exclude_if=not_,
+        description="Folders whose files run only once on a database, so that an edit needs a reset. "
+        "Defaults to the numbered files that end in .sql or lie below migrat* or alembic.",
     )
     images: tuple[Image, ...] = Field(default=(), description="Image builds, loads and embedded commands.")
     registry: Registry | None = Field(default=None, description="A local registry and pull-through caches.")

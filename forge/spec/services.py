@@ -312,7 +312,7 @@ class _CommonSettings(SpecModel):
         exclude_if=lambda sources: sources is None,
         description="The service's source files and folders, relative to this file. `up` replaces the "
         "service after an edit there. An empty list says that it reloads itself, "
-        "or that edits need not repeat a job.",
+        "or that a job reads only the files that its command names.",
     )
     inherit_host_group: Flag = Field(
         default=False, description="Whether to add the state directory's group to the process."

@@ -99,8 +99,6 @@ class SweepResult:
         final_problem: Why the lab did not work after the last round, or an empty string.
         repair_command: The command that should fix the lab in that case.
         possible_jobs: Services without `job` that were running, with no listening port, at the baseline.
-        unread_edits: Services that were not restarted, each with its mounted files that changed after its
-            start.
         edited_code: The changed files that did not stop the sweep, as with `--ignore-edits`, by service.
         not_started: The jobs and other exited services that the sweep did not start again.
         command_for_rest: The command that sweeps the faults which a broken lab has left untried.
@@ -118,7 +116,6 @@ class SweepResult:
     final_problem: str = ""
     repair_command: str = ""
     possible_jobs: Sequence[str] = ()
-    unread_edits: Sequence[tuple[str, Sequence[str]]] = ()
     edited_code: Mapping[str, Sequence[str]] = field(default_factory=dict)
     not_started: Sequence[str] = ()
     command_for_more: str = ""

@@ -178,7 +178,7 @@ def _differences_from_a_fresh_lab(result: SweepResult) -> Iterator[str]:
             f"These had exited, and did not run again: {', '.join(result.not_started)}. "
             f"If the lab lacks their work, run {command_to_run(result.not_started)}."
         )
-    yield from edit_lines(result.unread_edits, result.edited_code, result.system)
+    yield from edit_lines(result.edited_code, result.system)
 
 
 def summary_lines(result: SweepResult, hold_s: float) -> Iterator[str]:

@@ -1,40 +1,40 @@
-"""Stop pytest and `praxis-forge test` before they judge code or a schema from before an edit."""
+"""Stop a test, a sweep or a drill before it judges code or a schema from before an edit."""
 
 import os
 import time
-from collections.abc import Collection, Iterator, Mapping
-from itertools import chain, starmap
-from pathlib import Path
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from threading import Event
 
-from forge.app import up
+from forge.app import down, up
 from forge.app.lab import LocatedLab
 from forge.app.live_services import observe_services
 from forge.app.reconcile.prepare import PreparedPlan
-from forge.app.resets import needed_by
-from forge.app.restarts.applied_scripts import AppliedScripts, init_scripts
-from forge.app.restarts.edited_code import EditedCode, find_edited_code
+from forge.app.restarts.applied_scripts import AppliedScripts
+from forge.app.restarts.edit_settings import edit_settings
 from forge.app.restarts.jobs import Jobs
-from forge.app.restarts.service_code import built_images, code_folders, named_files
-from forge.errors import Unhealthy, UsageError
+from forge.app.restarts.service_code import LabCode, is_migrator
+from forge.app.retention import Retention
+from forge.app.run_options import RunListener, RunOptions
+from forge.errors import ForgeError, Unhealthy, UsageError
 from forge.fault_run.reset import emptied_stores
 from forge.host.baselines import Baselines
-from forge.host.data_folders import holds_data
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import TEST
-from forge.plan.restarts.command_files import FileRole
 from forge.plan.services.volumes import image_volume_key
 from forge.plan.values import Key, Observed, Verb
-from forge.render.edited_code import OldCode, edit_warning
-from forge.spec.services import Service
+from forge.render.edited_code import EditSettings, OldCode, edit_warning, restart_command
 from forge.threads import IMPORT_LOCK
+
+_SILENT = RunListener(lambda _: None, lambda _: None, lambda _: None)
 
 
 class OldCodeGuard:
-    """Raises Unhealthy FG0945 if tests would meet a server, a job's result or a pod from before an edit.
+    """Raises Unhealthy FG0945 if tests would meet a server, a job's result or a schema from before an edit.
 
     Args:
-        scripts: The files of the test command.
         only: The services that the test uses, if not all of them.
+        command: `test`, `sweep` or `drill`, for messages.
     """
 
     def __init__(
@@ -42,87 +42,92 @@ class OldCodeGuard:
         lab: LocatedLab,
         *,
         ignores_edits: bool,
-        scripts: Collection[Path] = (),
+        accepts_migrations: bool = False,
         only: Collection[str] | None = None,
+        command: str = "test",
     ) -> None:
         self._lab = lab
         self._ignores_edits = ignores_edits
-        self._scripts = scripts
+        self._accepts_migrations = accepts_migrations
         self._only = only
+        self._command = command
         self._began = time.time()
-        self._has_seen_a_plan = False
+        self._prepared: PreparedPlan | None = None
 
-    def check_plan(self, prepared: PreparedPlan, *, will_apply: bool = True) -> None:
+    def check_plan(self, prepared: PreparedPlan) -> None:
         """Check a lab before `up` changes it: a new server might crash on the old schema."""
-        if will_apply and prepared.state is not None and not prepared.state.test_suffix:
+        if prepared.state is not None and not prepared.state.test_suffix:
             _spare_memory_stores(prepared)
-        self._has_seen_a_plan = True
-        if self._ignores_edits or prepared.state is None or not prepared.state.resources:
-            return
-        jobs = prepared.jobs
         changes = [action.change for action in prepared.plan.actions]
-        acting = {change.key for change in changes if will_apply and change.verb is not Verb.WAIT}
+        self._check(prepared, {change.key for change in changes if change.verb is not Verb.WAIT})
+
+    def check_as_it_is(self, restarted: Collection[str] = ()) -> None:
+        """Check a lab that no `up` updates. The caller may be about to restart some services."""
+        if not self._lab.is_attached and (self._accepts_migrations or not self._ignores_edits):
+            prepared = up.plan(self._lab, _SILENT.note, command=TEST)
+            self._check(prepared, {Key("service", name) for name in restarted})
+
+    def _check(self, prepared: PreparedPlan, acting: set[Key]) -> None:
+        if self._ignores_edits and not self._accepts_migrations:
+            return
+        self._prepared = prepared
+        jobs = prepared.jobs
         used = [key for key in jobs.desired if key.kind == "service" and self._uses(key.name)]
         staying = {key.name: jobs.observed[key] for key in used if key in jobs.observed and key not in acting}
-        old = OldCode(self._edited(staying).files)
-        applied = AppliedScripts(self._lab, prepared.state.test_suffix)
-        applied.confirm([key.name for key in jobs.finished])
+        old = OldCode(self._stale(jobs.code.edited_servers(staying), staying))
         for key in used:
-            service = jobs.services[key.name]
             if acting.isdisjoint(need.key for need in jobs.desired[key].needs if need.key.kind == "image"):
                 old.volumes |= self._old_volumes(prepared, key)
-            if service.restart_on_change == () or not (service.auto_start or self._only is not None):
-                continue
-            self._add_scripts(old, jobs, applied, key)
-            if key in jobs.finished and key not in acting and (edits := self._job_edits(jobs, key)):
-                old.jobs[key.name] = edits
-        if old.scripts:
-            self._locate_data(old, jobs.services)
+        used = [key for key in used if self._only is not None or jobs.services[key.name].auto_start]
+        for key in (key for key in used if key in jobs.finished and key not in acting):
+            if edits := {*jobs.edits(key), *jobs.listed_edits(key)}:
+                old.jobs[key.name] = sorted(map(jobs.code.name, edits))
+            if jobs.has_new_settings(key):
+                old.settings.add(key.name)
+        self._check_schema(old, jobs, used, acting)
         self._refuse(old)
+
+    def _check_schema(self, old: OldCode, jobs: Jobs, used: Collection[Key], acting: set[Key]) -> None:
+        applied = AppliedScripts(jobs)
+        applied.adopt_running()
+        scripts = set(applied.changed())
+        appliers: dict[str, list[str]] = {}
+        for key in used:
+            service = jobs.services[key.name]
+            if key.name in applied.started:
+                scripts |= applied.unrecorded(applied.init_scripts(service))
+            for migration in sorted(applied.unrecorded(applied.applied_by(service))):
+                appliers.setdefault(migration, []).append(key.name)
+        starting = {key.name for key in acting if key.kind == "service"}
+        new = {migration: names for migration, names in appliers.items() if starting.isdisjoint(names)}
+        if self._accepts_migrations:
+            applied.accept({*scripts, *new})
+            self._accepts_migrations = False  # a later edit is not what the user has seen
+        else:
+            old.scripts = sorted(scripts)
+            old.gone = {name for name, digest in applied.digests(scripts).items() if not digest}
+            for migration, names in new.items():
+                # Any of them would record the migration, but a seed is the least likely to apply it.
+                migrators = [
+                    name for name in names if name in jobs.code.jobs and is_migrator(jobs.services[name])
+                ]
+                for name in migrators or [name for name in names if name not in jobs.code.jobs] or names:
+                    old.unapplied.setdefault(name, []).append(migration)
+        applied.save()
 
     def _uses(self, service: str) -> bool:
         return self._only is None or service in self._only
 
-    def _edited(self, live: Mapping[str, Observed]) -> EditedCode:
-        is_own = not self._lab.is_attached
-        return find_edited_code(self._lab, live, self._began, self._scripts, with_mounts=is_own)
+    def _stale(self, edits: Mapping[str, list[str]], live: Mapping[str, Observed]) -> dict[str, list[str]]:
+        """Leave out the servers that this command has started. They may have written the files themselves."""
+        return {name: files for name, files in edits.items() if (live[name].started_at or 0.0) < self._began}
 
-    def _job_edits(self, jobs: Jobs, key: Key) -> list[str]:
-        edits = [os.path.relpath(path, self._lab.root) for path in jobs.edits(key)]
-        if jobs.has_new_settings(key):
-            edits.append(f"the settings of {key.name}")
-        elif jobs.may_repeat(key):  # but the lab has a fault
-            edits.append(f"the sources of {key.name}")
-        return edits
-
-    def _add_scripts(self, old: OldCode, jobs: Jobs, applied: AppliedScripts, key: Key) -> None:
-        """Note the migrations and init scripts that only a reset of a service's database can apply."""
-        image = next(built_images(jobs.desired[key], jobs.desired), None)
-        scripts = init_scripts(self._lab, jobs.services[key.name], image)
-        files, stores = applied.needing_reset(jobs, key, scripts)
-        if files:
-            old.scripts[key.name] = files
-            old.stores |= stores
-            old.has_init_scripts |= bool(scripts)
-
-    def _locate_data(self, old: OldCode, services: Mapping[str, Service]) -> None:
-        """Note whether a plain `down` would put the data that a reset deletes out of the tests' reach."""
-        root, protected = self._lab.root, self._lab.load().protected_volumes
-        users = old.stores | old.scripts.keys() | needed_by(old.scripts, services.values())
-        with_volumes = set()
-        for name in users & services.keys():
-            service = services[name]
-            folders = [] if service.image else [(root, "")]
-            for mount in (one for one in service.volumes if not one.read_only):
-                if mount.source:
-                    folders.append((root / mount.source, mount.target))
-                elif mount.name in protected:
-                    old.shared.add(f"the volume {mount.name}")
-                else:
-                    with_volumes.add(name)
-            if "" in old.stores or any(starmap(holds_data, folders)):
-                old.shared.add("the files in your folders")
-        old.has_named_volumes = old.stores <= with_volumes
+    def edited_servers(self) -> tuple[dict[str, list[str]], dict[str, list[str]]]:
+        """Return the edited files by running server, and then the same for those older than this command."""
+        observed = observe_services(self._lab, is_quick=True)
+        live = {name: one for name, one in observed.live.items() if self._uses(name)}
+        edits = LabCode(self._lab, self._lab.load().environment.spec, observed.state.key).edited_servers(live)
+        return edits, self._stale(edits, live)
 
     def check_start(self, prepared: PreparedPlan, key: Key) -> None:
         """Check a service just before `up` replaces it, now that its image is built."""
@@ -133,7 +138,7 @@ class OldCodeGuard:
         """Return a service's anonymous volumes below which its image now has other files than at first."""
         baselines = Baselines(self._lab.state_dir)
         baseline = baselines.read(key.name)
-        image = next(built_images(prepared.jobs.desired[key], prepared.jobs.desired), None)
+        image = next(prepared.jobs.built_images(key), None)
         record = baseline.volumes and image and self._lab.state().resources.get(Key("image", image.reference))
         if not record:
             return {}
@@ -151,38 +156,39 @@ class OldCodeGuard:
 
     def check_lab(self) -> str:
         """Check the lab once it is up. Returns a warning about the edits that do not stop tests, or ""."""
-        lab = self._lab
-        # A lab with a fault is not brought up to date.
-        if not self._has_seen_a_plan and not self._ignores_edits and not lab.is_attached:
-            self.check_plan(up.plan(lab, lambda _: None, command=TEST), will_apply=False)
-        observed = observe_services(lab, is_quick=True).live
-        edited = self._edited({name: one for name, one in observed.items() if self._uses(name)})
-        if not self._ignores_edits:
-            self._refuse(OldCode(edited.files))
-            if self._only is None:
-                _require_current_builds(lab)
-        doubts = edited.all_files()
-        return WarningNote(edit_warning(doubts)) if doubts else ""
+        if self._prepared is None:  # a lab with a fault is not brought up to date
+            self.check_as_it_is()
+        edits, stale = ({}, {}) if self._lab.is_attached else self.edited_servers()
+        self._refuse(OldCode(stale))
+        if self._only is None and not self._ignores_edits:
+            _require_current_builds(self._lab)
+        return WarningNote(edit_warning(edits, restart_command(edits))) if edits else ""
 
     def _refuse(self, old: OldCode) -> None:
-        if old.servers or old.jobs or old.scripts or old.volumes:
-            services = {one.name: one for one in self._lab.load().environment.spec.services}
-            for service, files in chain(old.servers.items(), old.jobs.items(), old.scripts.items()):
-                names = set(files) - {f"the settings of {service}", f"the sources of {service}"}
-                old.gone |= {name for name in names if not os.path.lexists(self._lab.root / name)}
-            sources = {name: self._sources(services[name], files) for name, files in old.servers.items()}
-            raise old.error({name: sorted(set(paths)) for name, paths in sources.items()})
+        if not old or self._prepared is None or self._ignores_edits:
+            return
+        jobs = self._prepared.jobs
+        code = jobs.code
+        applied = AppliedScripts(jobs)
+        for files in (*old.servers.values(), *old.jobs.values()):
+            old.gone.update(name for name in files if not os.path.lexists(code.root / name))
+        if old.scripts:
+            old.databases = applied.databases
+            old.stores = [name for name in jobs.services if name not in code.jobs and jobs.has_data(name)]
+            old.deleted = _deleted_by_down_v(self._prepared)
+        settings = edit_settings(code, applied) if old.servers or old.jobs else EditSettings()
+        raise old.error(self._command, code.jobs, settings)
 
-    def _sources(self, service: Service, edited: Collection[str]) -> Iterator[str]:
-        """Yield paths for a service's `restartOnChange` that cover all of its code."""
-        root = self._lab.root
-        tops = [folder.top if folder.mount else root for folder in code_folders(service, root)]
-        files = [(root / name).resolve() for name in edited]
-        for path, role in named_files(service, root).items():
-            if role not in (FileRole.OUTPUT, FileRole.UNKNOWN) and os.path.isfile(path):  # noqa: PTH113
-                files.append(path)
-        for path in (*tops, *(file for file in files if not any(map(file.is_relative_to, tops)))):
-            yield os.path.relpath(path, root) if path.is_relative_to(root) else str(path)
+
+def _deleted_by_down_v(prepared: PreparedPlan) -> list[str]:
+    request, retention = RunOptions(open_host=lambda *_: prepared.host), Retention(deletes_declared=True)
+    with suppress(ForgeError):
+        if found := down.down(
+            prepared.lab, _SILENT, Event(), dry_run=True, request=request, retention=retention
+        ):
+            keys = [action.change.key for action in found[0].actions]
+            return sorted(str(key) for key in keys if key.traits.is_storage or key.traits.is_cluster)
+    return []
 
 
 def _spare_memory_stores(prepared: PreparedPlan) -> None:

@@ -113,7 +113,12 @@ class Run:
         if lab.state_dir in self._checked_for_edits or is_under_test(lab.state_dir):
             return None
         self._checked_for_edits.add(lab.state_dir)
-        return OldCodeGuard(_located(lab), ignores_edits=self._config.option.forge_ignore_edits)
+        option = self._config.option
+        return OldCodeGuard(
+            _located(lab),
+            ignores_edits=option.forge_ignore_edits,
+            accepts_migrations=option.forge_accept_migrations,
+        )
 
     def _check_for_old_code(self, guard: OldCodeGuard, lab: Lab) -> str:
         """Return the error's text if a lab runs code from before an edit, or else ""."""

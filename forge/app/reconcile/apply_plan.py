@@ -153,7 +153,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     awaiting.note_ready_operands()
 
     live = ObservedState(prepared.host, adapters, journal.state.owner, now(), journal.state.resources)
-    code = CodeRecorder(lab, journal, live, prepared.jobs, prepared.named)
+    code = CodeRecorder(journal, live, prepared.jobs)
     run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, code, on_applied, before_start)
     work = masking.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
     with closing(awaiting.jobs), closing(code):

@@ -18,6 +18,7 @@ from forge.app.reconcile.recalled import state_without_refresh
 from forge.app.reconcile.resume import with_left_alone, with_resumed, without_reruns
 from forge.app.restarts.jobs import Jobs
 from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
+from forge.app.restarts.service_code import LabCode
 from forge.app.restarts.tracker import RestartTracker
 from forge.errors import UsageError
 from forge.frozen import Frozen
@@ -158,7 +159,7 @@ def prepare(  # noqa: PLR0913 - independent options
     if not builds:
         left_alone = {*left_alone, *builds_to_skip(desired_state.resources, observed)}
     is_whole_up = repeats_one_offs and not only
-    jobs = Jobs(lab, desired_state.spec.spec, desired_state.resources, found, known)
+    jobs = Jobs(LabCode(lab, desired_state.spec.spec, known.key), desired_state.resources, found, known)
     if job_repeats is JobRepeats.NEVER:
         left_alone = {*left_alone, *(jobs.finished.keys() - found.keys() - set(only))}  # they were pruned
     wanted = with_left_alone(jobs.spared(job_repeats, only), observed, left_alone)
@@ -168,7 +169,7 @@ def prepare(  # noqa: PLR0913 - independent options
     recorder = FieldRecorder(desired_state.spec, desired_state.loaded, known.key)
     desired = {key: recorder.with_fields(one) for key, one in desired.items()}
     desired_state = replace(desired_state, resources=desired)
-    restarts = RestartTracker(lab.state_dir, live_state, desired, desired_state.clusters, observed)
+    restarts = RestartTracker(jobs.code, live_state, desired, desired_state.clusters, observed)
     changes, forced = plan_changes(
         live_state, desired, observed, restarts.triggers(), replacements, restarts.hooked_steps
     )

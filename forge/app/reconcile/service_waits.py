@@ -22,7 +22,7 @@ from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Condition, Desired, Key, Need, Observed, Phase, Recorded, Verb
 from forge.render import details
-from forge.render.edited_code import reset_warning
+from forge.render.edited_code import schema_lines
 from forge.spec.lifetime import Lifetime
 from forge.threads import parallel_map
 
@@ -168,24 +168,18 @@ class ServiceWaits:
         started = {
             key for key, verb in self._planned.items() if verb is not Verb.WAIT and self._has_started(key)
         }
-        applied = AppliedScripts(prepared.lab, self._journal.state.test_suffix)
+        if scripts := AppliedScripts(prepared.jobs).changed():
+            edits = "; ".join(schema_lines(sorted(scripts), [name for name in scripts if not scripts[name]]))
+            note(WarningNote(f"{edits}. To reset it, see `praxis-forge explain FG0945`"))
         for key, live in prepared.observed.items():
-            if live.phase is not Phase.COMPLETED or key not in self._desired:
+            if live.phase is not Phase.COMPLETED or key not in self._desired or key in started:
                 continue
-            if key in prepared.jobs.finished and prepared.jobs.services[key.name].restart_on_change != ():
-                scripts, stores = applied.needing_reset(prepared.jobs, key)
-                if scripts:
-                    note(WarningNote(reset_warning(key.name, scripts, applied.gone(scripts), stores)))
-                    continue
-            if key in started:
-                continue
+            edited = prepared.jobs.own_edits(key) if key in prepared.jobs.finished else []
             text = left_out(
                 self._desired[key],
                 () if prepared.partial else started,
                 is_whole_up=prepared.is_whole_up,
-                changed_files=[path.name for path in prepared.jobs.edits(key)]
-                if key in prepared.jobs.finished
-                else (),
+                changed_files=[path.name for path in edited if prepared.jobs.code.name(path) not in scripts],
             )
             if text:
                 note(text)

@@ -1,38 +1,43 @@
-"""Remember which numbered migrations and init scripts each database has run, for as long as its data lasts.
+"""Remember which migrations and init scripts a lab has run, for as long as any of its data lasts.
 
-Running a job again cannot undo a migration that has gone, and a database runs `docker-entrypoint-initdb.d`
-only while it is empty. So unlike a baseline, this record outlives a restart, and a `down` that keeps data.
+Running a job again neither applies an edited migration nor undoes a deleted one, and a database runs
+`docker-entrypoint-initdb.d` only while it is empty. Files cannot show what a database holds. So the lab has
+one record, which only an empty lab or `--accept-migrations` changes.
 """
 
+import hashlib
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
-from pathlib import Path, PurePosixPath
+from functools import cached_property
+from pathlib import Path
 
 from pydantic import BaseModel, ValidationError
 
-from forge.app.lab import LocatedLab
 from forge.app.restarts.jobs import Jobs
-from forge.app.restarts.service_code import INIT_SCRIPTS, needs_a_guess
+from forge.app.restarts.service_code import INIT_SCRIPTS, is_migrator
 from forge.app.state_cleanup import APPLIED_SCRIPTS
+from forge.app.stores import database_files
 from forge.host import cache_files, git_files
-from forge.host.file_lists import Scope, list_files
-from forge.plan.resources import ImageResource
-from forge.plan.restarts.source_files import may_be_code
-from forge.plan.values import Key
+from forge.host.file_lists import Scope, changed_at
+from forge.plan.readiness.lifetimes import has_succeeded
+from forge.plan.restarts.source_files import is_migration, series_folder
+from forge.plan.values import Key, Observed, Phase
+from forge.spec.lifetime import Lifetime
 from forge.spec.services import Service
+from forge.state import kept_data
 
 _COPIES_INIT_SCRIPTS = re.compile(rf"^\s*(?:COPY|ADD)\s+(.+)\s+{INIT_SCRIPTS}", re.IGNORECASE | re.MULTILINE)
+_NOT_SCRIPTS = ("Dockerfile", "Containerfile", ".")
 
 
-class Applied(BaseModel, defer_build=True):
-    """The scripts that one service has run.
+class _Entry(BaseModel, defer_build=True):
+    """A part of the stored record: the lab's own under "", or an unfinished start under its service.
 
     Attributes:
-        stores: The services whose volumes hold the result.
-        files: The digest of each script, by its path from the lab's folder.
-        tried: Likewise for a job's last run, until that is known to have succeeded.
+        stores: The services that have started on this data, and so run no further init script.
+        files, tried: The digest of each script that has run, or is being tried, by its path from the lab.
     """
 
     stores: list[str] = []
@@ -41,89 +46,180 @@ class Applied(BaseModel, defer_build=True):
 
 
 class AppliedScripts:
-    """The records of a lab's services. A lab on the tests' own volumes has others, by its *test_suffix*."""
+    """A lab's record. A lab that has only the tests' own volumes has another, by its `test_suffix`."""
 
-    def __init__(self, lab: LocatedLab, test_suffix: str | None) -> None:
-        self._lab = lab
-        self._file = lab.state_dir / APPLIED_SCRIPTS
-        self._part = test_suffix or ""
-        self.by_service: dict[str, Applied] = {}
+    def __init__(self, jobs: Jobs) -> None:
+        self._jobs = jobs
+        self._code = jobs.code
+        self._file = jobs.code.lab.state_dir / APPLIED_SCRIPTS
+        self._stored = cache_files.read(self._file)
+        suffix = jobs.state.test_suffix
+        shares_data = not suffix or self.databases or jobs.code.lab.load().protected_volumes
+        self._part = "" if shares_data else str(suffix)
+        self.files: dict[str, str] = {}
+        self.started: set[str] = set()
+        self.tried: dict[str, dict[str, str]] = {}
+        if self._part not in self._stored or not self._has_data():
+            return
         with suppress(ValidationError, AttributeError):
-            stored = cache_files.read(self._file).get(self._part, {})
-            self.by_service = {name: Applied.model_validate(one) for name, one in stored.items()}
-        self._saved = dict(self.by_service)
+            for name, stored in self._stored[self._part].items():
+                entry = _Entry.model_validate(stored)
+                self.files |= {path: digest for path, digest in entry.files.items() if digest}
+                self.started.update(entry.stores)
+                self.tried[name] = entry.tried
+        self.settle(jobs.observed)
 
-    def digests(self, paths: Collection[Path]) -> dict[str, str]:
-        return {os.path.relpath(path, self._lab.root): git_files.blob_id(path) for path in paths}
+    @cached_property
+    def databases(self) -> list[str]:
+        """The user's files and folders that hold a database. They outlast `down -v`."""
+        return sorted(map(self._code.name, database_files(self._code.spec, self._code.root)))
 
-    def confirm(self, jobs: Collection[str]) -> None:
-        """Note that the last runs of these jobs have succeeded. A migration that has failed may be edited."""
-        for name in self.by_service.keys() & jobs:
-            one = self.by_service[name]
-            self.by_service[name] = Applied(stores=one.stores, files=one.tried | one.files)
-
-    def forget(self, store: str) -> None:
-        """Drop the records about a service that starts on empty volumes."""
-        self.by_service = {name: one for name, one in self.by_service.items() if store not in one.stores}
-
-    def differing(self, service: str, added: Collection[Path] = ()) -> list[str]:
-        """Return the scripts that have changed since they ran, and those of *added* that never ran."""
-        if service not in self.by_service:
-            return []
-        before = self.by_service[service].files
-        now = self.digests([*(self._lab.root / name for name in before), *added])
-        return sorted(name for name, digest in now.items() if digest != before.get(name))
-
-    def gone(self, scripts: Collection[str]) -> set[str]:
-        return {name for name in scripts if not os.path.lexists(self._lab.root / name)}
-
-    def needing_reset(self, jobs: Jobs, key: Key, init: Collection[Path] = ()) -> tuple[list[str], set[str]]:
-        """Return a service's scripts that only a reset can apply or undo, and the services to reset.
-
-        "" stands for a service that is unknown. *init* has the service's present init scripts.
-        """
-        files = self.differing(key.name, init)
-        # A list under `restartOnChange` says that a new run applies an edit. No run undoes a deleted file.
-        if files and not init and not needs_a_guess(jobs.services[key.name], self._lab.root):
-            files = sorted(self.gone(files))
-        if not files:
-            return [], set()
-        stores = jobs.services.keys() & self.by_service[key.name].stores
-        mounted = {
-            name: {mount.name for mount in one.volumes} - {None} for name, one in jobs.services.items()
+    def _has_data(self) -> bool:
+        jobs, lab, state = self._jobs, self._code.lab, self._jobs.state
+        if jobs.volumes or any(key.kind == "service" or key.traits.is_storage for key in state.resources):
+            return True
+        # This run has not looked for the kept volumes that it does not need.
+        kept = {
+            Key("volume", one.name) for data in kept_data.own(lab.state_dir) for one in data.volumes.values()
         }
-        volumes = set[str | None]().union(*(mounted[store] for store in stores))
-        # An anonymous volume's key begins with its service's name.
-        existing = {volume.name.partition("/")[0] for volume in jobs.volumes}
-        has_old_data = existing & (volumes | stores) if stores else key in jobs.finished
-        if not has_old_data:
-            return [], set()
-        return files, stores | {name for name in mounted if mounted[name] & volumes} or {""}
+        return bool(kept - jobs.desired.keys() or self.databases)
+
+    def settle(self, observed: Mapping[Key, Observed]) -> None:
+        """Record what the starts that have succeeded were tried with. A failed migration may be corrected."""
+        failed: set[str] = set()
+        succeeded: dict[str, str] = {}
+        for name in list(self.tried):
+            key = Key("service", name)
+            live = observed.get(key)
+            if live is None and key in self._jobs.state.resources and key not in self._jobs.finished:
+                continue
+            if live and (live.phase is Phase.STARTING or (live.is_active and name in self._code.jobs)):
+                continue
+            tried = self.tried.pop(name)
+            if live is None or has_succeeded(live) or live.phase not in (Phase.FAILED, Phase.BROKEN):
+                succeeded |= tried
+            elif self._code.spec.lifetimes.get(name) is not Lifetime.SERVER:
+                failed.update(tried)
+        self.files = {name: succeeded[name] for name in succeeded.keys() - failed} | self.files
+
+    def migrations(self, service: Service) -> set[str]:
+        """Return the migrations that a service sees, also in its image's build context."""
+        code, mounts = self._code, self._code.mounts(service)
+        declared = [(code.root / folder).resolve() for folder in code.spec.migrations]
+        found = set()
+        for top in {*code.folders(service), *filter(os.path.isfile, mounts), code.context(service)} - {None}:
+            for path in code.baselines.listing(top, Scope.PROJECT):
+                name = code.name(path)
+                # Either name may tell what a folder holds, as in `./migrations:/sql` and `./db:/migrations`.
+                target = mounts[top] + path.removeprefix(str(top)) if top in mounts else name
+                if declared:
+                    counts = any(map(Path(path).is_relative_to, declared))
+                else:
+                    counts = (is_migration(name) or is_migration(target)) and series_folder(name) is not None
+                if counts and not code.is_ignored(Path(path)):
+                    found.add(name)
+        return found - self._all_init_scripts if found else found
+
+    @cached_property
+    def _all_init_scripts(self) -> set[str]:
+        return {name for service in self._code.spec.services for name in self.init_scripts(service)}
+
+    def applied_by(self, service: Service) -> set[str]:
+        """Return the migrations that a service's start records. A server leaves some to the jobs."""
+        found = self.migrations(service)
+        if service.name in self._code.jobs:
+            return found
+        for job in self._code.spec.services:
+            is_job = job.name in self._code.jobs and job.auto_start
+            if found and is_job and (is_migrator(job) or not self._code.is_declared(job)):
+                found -= self.migrations(job)
+        return found
+
+    def init_scripts(self, service: Service) -> set[str]:
+        """Return what a mount, the build or forge.yaml puts in a service's `docker-entrypoint-initdb.d`."""
+        code = self._code
+        mounts = [one for one in service.volumes if one.target.startswith(INIT_SCRIPTS)]
+        tops = [(code.root / one.source).resolve() for one in mounts if one.source]
+        for image in code.spec.images:
+            if image.name == service.image and image.build is not None:
+                file = code.root / image.build.file if image.build.file else None
+                tops += _copied_scripts((code.root / image.build.context).resolve(), file)
+        paths = [Path(path) for top in tops for path in code.baselines.listing(top, Scope.SOURCES)]
+        scripts = [one for one in paths if not one.name.startswith(_NOT_SCRIPTS) and not code.is_ignored(one)]
+        return {*map(code.name, scripts), *_inline_scripts(service)}
+
+    def digests(self, scripts: Collection[str]) -> dict[str, str]:
+        """Return the present digest of each script. It is "" for one that is gone."""
+        inline: dict[str, str] = {}
+        for service in self._code.spec.services:
+            inline |= _inline_scripts(service)
+        found = dict.fromkeys(scripts, "")
+        for name in scripts:
+            path = self._code.root / name
+            if name in inline:  # it may hold a password, which a fast hash would let anyone guess
+                found[name] = hashlib.scrypt(
+                    inline[name].encode(), salt=name.encode(), n=2**14, r=8, p=1
+                ).hex()
+            elif not name.startswith("/") and os.path.isfile(path):  # noqa: PTH113 - may be unreadable
+                found[name] = git_files.blob_id(path) or f"{path.stat().st_size} bytes"
+        return found
+
+    def note_start(self, service: Service, migrations: Mapping[str, str], init: Mapping[str, str]) -> None:
+        """Note a start with these digests. An init script that fails does not run again either."""
+        self.tried[service.name] = dict(migrations)
+        if service.name not in self.started:
+            self.files = {**init, **self.files}
+        self.started.add(service.name)
+
+    def adopt_running(self) -> None:
+        """Record the older scripts of the services whose start the record lacks, as if it had seen them."""
+        for key, live in self._jobs.observed.items():
+            service = self._jobs.services.get(key.name) if key.kind == "service" else None
+            if service and key.name not in self.started and (live.is_active or has_succeeded(live)):
+                scripts = self.applied_by(service) | self.init_scripts(service)
+                older = [
+                    one for one in scripts if changed_at(self._code.root / one) < (live.started_at or 0.0)
+                ]
+                self.note_start(service, {}, self.digests([*older, *_inline_scripts(service)]))
+
+    def changed(self) -> dict[str, str]:
+        """Return the present digests of the recorded scripts that have changed or gone."""
+        code = self._code
+        folders = [code.name((code.root / folder).resolve()) for folder in code.spec.migrations]
+        changed = {}
+        for name, digest in self.digests(self.files).items():
+            if digest == self.files[name] or code.is_ignored(code.root / name):
+                continue
+            # `spec.migrations` may have been set since the file was recorded.
+            is_outside = folders and not any(map(Path(name).is_relative_to, folders))
+            if not (is_outside and digest and name not in self._all_init_scripts):
+                changed[name] = digest
+        return changed
+
+    def unrecorded(self, scripts: Collection[str]) -> set[str]:
+        return set(scripts).difference(self.files, *self.tried.values())
+
+    def accept(self, scripts: Collection[str]) -> None:
+        """Record the scripts as they are now, and forget those that are gone."""
+        self.files = {name: digest for name, digest in (self.files | self.digests(scripts)).items() if digest}
 
     def save(self) -> None:
-        """Write the records to disk if they have changed. Raises OperationFailed FG0756."""
-        if self.by_service != self._saved:
-            ordinary: Mapping[str, object] = cache_files.read(self._file).get("", {})
-            own = {name: one.model_dump() for name, one in self.by_service.items()}
-            cache_files.write(self._file, {"": ordinary, self._part: own})
+        """Write the record to disk if it has changed. Raises OperationFailed FG0756."""
+        entries = {name: _Entry(tried=tried) for name, tried in self.tried.items() if tried}
+        entries[""] = _Entry(stores=sorted(self.started), files=self.files)
+        own = {name: entry.model_dump() for name, entry in entries.items()}
+        if own != self._stored.get(self._part) and (self.started or self._stored):
+            cache_files.write(self._file, {"": self._stored.get("", {}), self._part: own})
 
 
-def init_scripts(lab: LocatedLab, service: Service, image: ImageResource | None) -> list[Path]:
-    """Return the scripts that a mount or the build puts in a service's `docker-entrypoint-initdb.d`."""
-    tops = [
-        lab.root / one.source for one in service.volumes if one.source and one.target.startswith(INIT_SCRIPTS)
-    ]
-    if image is not None and image.build is not None:
-        tops += _copied_scripts(Path(image.build.context), image.build.file)
-    scripts: list[Path] = []
-    for top in tops:
-        scripts += map(Path, list_files(top, Scope.SOURCES, lab.state_dir))
-    return [path for path in scripts if path.suffix == ".sql" or may_be_code(PurePosixPath(path.name))]
+def _inline_scripts(service: Service) -> dict[str, str]:
+    files = [file for file in service.files or () if file.target.startswith(INIT_SCRIPTS)]
+    return {f"{file.target} of {service.name}": file.content for file in files}
 
 
-def _copied_scripts(context: Path, build_file: str | None) -> Iterator[Path]:
+def _copied_scripts(context: Path, build_file: Path | None) -> Iterator[Path]:
     for name in [build_file] if build_file else ["Containerfile", "Dockerfile"]:
         with suppress(OSError, ValueError, NotImplementedError):
             for sources in _COPIES_INIT_SCRIPTS.findall((context / name).read_text(encoding="utf-8")):
-                for source in sources.split():
-                    yield from context.glob(source.strip("/"))
+                for source in (word.strip("/") for word in sources.split()):
+                    yield from [context] if source == "." else context.glob(source)

@@ -1,122 +1,224 @@
-"""Read from a service's settings where its code may be: its project, its mounts and its command's files."""
+"""Find the files that a service can see, and those of them that were edited since it started.
+
+Forge cannot know which files a program has read. So every file that a service sees counts, until forge.yaml
+says otherwise with `restartOnChange` or `ignoreEdits`.
+"""
 
 import os
+import re
 from collections.abc import Iterator, Mapping
-from pathlib import Path, PurePosixPath
+from dataclasses import replace
+from functools import cache, cached_property
+from pathlib import Path
 
-from forge.frozen import Frozen
+from forge.app.lab import LocatedLab
+from forge.app.stores import is_store
 from forge.host import git_files
-from forge.host.file_lists import Scope
+from forge.host.baselines import Baselines, Run
+from forge.host.data_folders import holds_data
+from forge.host.file_lists import GitStatus, Scope, gitignore_spec
 from forge.plan.data_safety.folders import is_in_state
-from forge.plan.resources import ImageResource
-from forge.plan.restarts.command_files import FileRole, command_files, mounted_role
-from forge.plan.restarts.source_files import may_be_code
-from forge.plan.values import Desired, Key
+from forge.plan.restarts.command_files import command_files
+from forge.plan.restarts.source_files import has_code_suffix, is_written_by_programs
+from forge.plan.values import Observed, Phase
+from forge.spec.lifetime import Lifetime
 from forge.spec.model import EnvironmentSpec
-from forge.spec.procfile import is_application, runs_a_server
-from forge.spec.services import Service, Volume
+from forge.spec.procfile import PROCFILES
+from forge.spec.rules.walk import all_leaf_steps
+from forge.spec.services import Service
+from forge.state import past_runs
+from forge.state.lock import host_directory
 
 INIT_SCRIPTS = "/docker-entrypoint-initdb.d"
 """The folder whose scripts the images of PostgreSQL, MySQL and MongoDB run on an empty database."""
-
-
-class CodeFolder(Frozen):
-    """A folder that a service may read code from: a process's project, or a mount."""
-
-    top: Path
-    mount: Volume | None = None
-
-    def name_of(self, file: Path, own_folder: Path) -> PurePosixPath:
-        """Return the path by which a file is judged. *own_folder* is the working directory of a process."""
-        if self.mount is None:
-            return PurePosixPath(
-                file.relative_to(own_folder if file.is_relative_to(own_folder) else self.top)
-            )
-        # `./tests:/app/tests` holds tests, and `./tests/nginx:/etc/nginx` holds a server's settings.
-        keeps_its_name = PurePosixPath(self.mount.target).name == self.top.name and self.top != own_folder
-        return PurePosixPath(file.relative_to(self.top.parent if keeps_its_name else self.top))
-
-
-def needs_a_guess(service: Service, root: Path) -> bool:
-    """Return True unless `restartOnChange` lists a service's files. A path such as `*.py` shows no edit."""
-    if service.restart_on_change is None:
-        return True
-    return not all(os.path.lexists(root / source) for source in service.restart_on_change)
-
-
-def listed_paths(service: Desired) -> list[tuple[str, Scope]]:
-    """Return the paths for which `restartOnChange` asks, in the service and in its mounts."""
-    sources = [(path, Scope.SOURCES) for path in service.sources]
-    return sources + [(path, Scope.MOUNT) for path in service.watched]
-
-
-def is_known_server(service: Service) -> bool:
-    """Return True if a service runs a program such as `redis-server`, and none of the user's code."""
-    return not service.image and runs_a_server(service.shell_line) and not is_application(service.name)
-
-
-def folder_of(service: Service, root: Path) -> Path:
-    return (root / ("" if service.image else service.working_dir or "")).resolve()
-
-
-def code_folders(service: Service, root: Path) -> list[CodeFolder]:
-    """Return the folders in which a service's code is looked for."""
-    found = []
-    for path, mount in _mounts(service, root):
-        if os.path.isdir(path) and _is_near(path, root.resolve()):  # noqa: PTH112 - it may be unreadable
-            found.append(CodeFolder(path, mount))
-    if not service.image:
-        folder = folder_of(service, root)
-        repository = git_files.repository_of(folder)
-        found.append(CodeFolder(repository or (root.resolve() if folder.is_relative_to(root) else folder)))
-        if repository not in (None, folder) and git_files.is_ignored(folder / "any"):
-            found.append(CodeFolder(folder))
-    return found
-
-
-def _is_near(folder: Path, root: Path) -> bool:
-    """Whether a mounted folder is part of the project, unlike `/`, /var/log or a cache in the home folder."""
-    around = root if root.parent in (Path.home(), Path("/")) else root.parent
-    return folder.is_relative_to(around) or git_files.repository_of(folder) is not None
-
-
-def _mounts(service: Service, root: Path) -> Iterator[tuple[Path, Volume]]:
-    """Yield the user's mounted paths, except those that `up` watches and a database's first scripts."""
-    for mount in service.volumes:
-        has_other_rule = mount.restart_on_change or mount.target.startswith(INIT_SCRIPTS)
-        if mount.source and not is_in_state(mount.source) and not has_other_rule:
-            yield (root / mount.source).resolve(), mount
 
 
 def command_line(service: Service) -> str:
     return " ".join((*(service.entrypoint or ()), *service.command, *service.args))
 
 
-def named_files(service: Service, root: Path) -> dict[Path, FileRole]:
-    """Return the files that a service mounts singly, and the paths that its command's words would name."""
-    line = command_line(service)
-    roles = {} if service.image else command_files(line, folder_of(service, root))
-    for source, mount in _mounts(service, root):
-        target = Path(mount.target)
-        if os.path.isfile(source) and may_be_code(PurePosixPath(source.name)):  # noqa: PTH113
-            roles[source] = mounted_role(target, is_read_only=mount.read_only)
-        # The image's WORKDIR is unknown, so it may be the mount or any folder above it.
-        for folder in [Path(service.working_dir)] if service.working_dir else [target, *target.parents]:
-            for path, role in command_files(line, folder).items():
-                if path.is_relative_to(target):
-                    roles.setdefault(source / path.relative_to(target), role)
-    return roles
+def is_migrator(job: Service) -> bool:
+    return re.search("migrat|alembic|release", f"{job.name} {command_line(job)}", re.IGNORECASE) is not None
 
 
-def build_context(service: Service, spec: EnvironmentSpec, root: Path) -> Path | None:
-    builds = (image.build for image in spec.images if image.name == service.image)
-    return next(((root / build.context).resolve() for build in builds if build), None)
+class LabCode:
+    """The files of a lab's services, as they are when first asked for. *key* is the lab's fingerprint key."""
 
+    def __init__(self, lab: LocatedLab, spec: EnvironmentSpec, key: bytes) -> None:
+        self.lab = lab
+        self.spec = spec
+        self.services = {service.name: service for service in spec.services}
+        self.root = lab.root.resolve()
+        self.baselines = Baselines(lab.state_dir, key)
+        self._repository_of = cache(git_files.repository_of)
+        self._patterns = cache(lambda: gitignore_spec(spec.ignore_edits))
 
-def built_images(service: Desired, desired: Mapping[Key, Desired]) -> Iterator[ImageResource]:
-    """Yield a service's image if the lab builds it, and then the lab's images that it is built from."""
-    for need in service.needs:
-        image = desired[need.key].resource if need.key in desired else None
-        if isinstance(image, ImageResource) and image.build is not None:
-            yield image
-            yield from built_images(desired[need.key], desired)
+    @cached_property
+    def jobs(self) -> set[str]:
+        """The services that are declared as jobs, or that had completed at the last `down`."""
+        lifetimes = self.spec.lifetimes
+        completed = {name for name in past_runs.recall(self.lab.root) if name in lifetimes}
+        jobs = {name for name in lifetimes if lifetimes[name] is Lifetime.JOB}
+        return jobs | {name for name in completed if lifetimes[name] is not Lifetime.SERVER}
+
+    def name(self, path: Path | str) -> str:
+        """Return a path relative to the lab's folder."""
+        inside = str(path).removeprefix(f"{self.root}/")
+        return os.path.relpath(path, self.root) if inside.startswith("/") else inside
+
+    def is_store(self, service: Service) -> bool:
+        return service.name not in self.jobs and is_store(service)
+
+    def is_declared(self, service: Service) -> bool:
+        """Whether `restartOnChange` says which files count. A path such as `*.py` would show no edit."""
+        sources = service.restart_on_change
+        return sources is not None and all(os.path.lexists(self.root / source) for source in sources)
+
+    def is_ignored(self, path: Path) -> bool:
+        return bool(self.spec.ignore_edits) and self._patterns().match_file(self.name(path))
+
+    def is_built(self, path: Path) -> bool:
+        """Whether git ignores a path. A repository that ignores the whole lab does not count."""
+        return git_files.is_ignored(path) and git_files.sees(self.root)
+
+    def mounts(self, service: Service) -> dict[Path, str]:
+        """Map the user's mounted paths to their targets, apart from a store's data and init scripts."""
+        found = {}
+        for mount in service.volumes:
+            if not mount.source or is_in_state(mount.source) or mount.target.startswith(INIT_SCRIPTS):
+                continue
+            source = (self.root / mount.source).resolve()
+            if mount.read_only or not self.is_store(service) or not holds_data(source, mount.target):
+                found[source] = mount.target
+        return found
+
+    def folders(self, service: Service) -> list[Path]:
+        """Return the folders that a service sees: its mounts, and for a process also its project."""
+        # A folder such as `/`, /var/log or a cache in the home folder is no part of the project.
+        around = self.root if self.root.parent in (Path.home(), Path("/")) else self.root.parent
+        found = [path for path in self.mounts(service) if os.path.isdir(path)]  # noqa: PTH112 - may be unreadable
+        found = [path for path in found if path.is_relative_to(around) or self._repository_of(path)]
+        if not service.image and not self.is_store(service):
+            folder = (self.root / (service.working_dir or "")).resolve()
+            repository = self._repository_of(folder)
+            found.append(repository or (self.root if folder.is_relative_to(self.root) else folder))
+            if repository not in (None, folder) and git_files.is_ignored(folder / "any"):
+                found.append(folder)
+        return found
+
+    def context(self, service: Service) -> Path | None:
+        builds = (image.build for image in self.spec.images if image.name == service.image)
+        return next(((self.root / build.context).resolve() for build in builds if build), None)
+
+    def _words(self, service: Service) -> dict[Path, bool]:
+        line = command_line(service)
+        own_folder = (self.root / (service.working_dir or "")).resolve()
+        found = {} if service.image else command_files(line, own_folder)
+        for mount in service.volumes:
+            if not mount.source or is_in_state(mount.source):
+                continue
+            source, target = (self.root / mount.source).resolve(), Path(mount.target)
+            # The image's WORKDIR is unknown, so it may be the mount or any folder above it.
+            for folder in [Path(service.working_dir)] if service.working_dir else [target, *target.parents]:
+                for path, is_output in command_files(line, folder).items():
+                    if path.is_relative_to(target):
+                        found[source / path.relative_to(target)] = is_output
+        return found
+
+    def named(self, service: Service) -> set[Path]:
+        """Return the paths that the words of a service's command would name. Most of them do not exist."""
+        inputs = (path for path, is_output in self._words(service).items() if not is_output)
+        return set(filter(self.may_be_input, inputs))
+
+    def may_be_input(self, named: Path) -> bool:
+        """Return False for data, as in `serve items.json`, if `ignoreEdits` has that very path."""
+        is_exempt = any(self.root / pattern.lstrip("/") == named for pattern in self.spec.ignore_edits)
+        return not is_written_by_programs(named.name) and (has_code_suffix(named.name) or not is_exempt)
+
+    def programs(self, service: Service) -> set[Path]:
+        """Return the named files outside the project, such as an interpreter, which no list covers."""
+        tops = [self.root, *self.mounts(service), *self.folders(service)]
+        return {path for path in self.named(service) if not any(map(path.resolve().is_relative_to, tops))}
+
+    def single_files(self, service: Service) -> set[Path]:
+        """Return the paths that a service names, and the files that it mounts singly."""
+        mounted = {path for path in self.mounts(service) if not os.path.isdir(path)}  # noqa: PTH112
+        read = {
+            path for path in mounted if not is_written_by_programs(path.name) and not self.is_ignored(path)
+        }
+        return self.named(service) | read
+
+    @cached_property
+    def _definition(self) -> set[Path]:
+        """forge.yaml and the files that it reads."""
+        files = {self.lab.config, *(self.root / name for name in PROCFILES)}
+        replace(self.lab, on_read=files.add).load()
+        files.update(self.root / name for service in self.spec.services for name in service.env_file)
+        return {path.resolve() for path in files}
+
+    @cached_property
+    def _step_inputs(self) -> set[Path]:
+        inputs = (one for _, step in all_leaf_steps(self.lab.load().environment) for one in step.inputs())
+        return {(self.root / one.name).resolve() for one in inputs if one.IS_PATH} - {self.root}
+
+    @cached_property
+    def _written(self) -> set[Path]:
+        """The outputs of commands, and the settings of stores, which a store such as Sentinel rewrites."""
+        found = set()
+        for service in self.spec.services:
+            for path, is_output in self._words(service).items():
+                if is_output or (self.is_store(service) and path.suffix == ".conf"):
+                    found.add(path)
+        return found
+
+    def matters(self, path: Path, *, is_listed: bool = False) -> bool:
+        """Return False for a file under `ignoreEdits`, a program's output, or one that defines the lab."""
+        if self.is_ignored(path) or path in self._written or str(path) in self.baselines.generated:
+            return False
+        if path in self._definition or path.is_relative_to(host_directory().resolve()):
+            return False
+        return is_listed or self._step_inputs.isdisjoint((path, *path.parents))
+
+    def listed_edits(self, run: Run, source: str) -> Iterator[Path]:
+        """Yield the edits at or below one path of `restartOnChange`. Each call reads the disk again."""
+        top, named = Path(source).resolve(), self.named(self.services[run.service])
+        for edit in Baselines(self.lab.state_dir).below(run, Path(source), Scope.SOURCES):
+            path = top / edit.path.relative_to(source)
+            if path == top or self.matters(path, is_listed=True):
+                yield path
+        yield from self.baselines.among(run, (path for path in named if path.is_relative_to(top)))
+
+    def edits(self, service: Service, run: Run, *, is_job: bool = False) -> set[Path]:
+        """Return the changed files that a service sees, unless its `restartOnChange` excuses them."""
+        if service.restart_on_change == () and not is_job:
+            return set()
+        if self.is_declared(service):
+            return set(self.baselines.among(run, self.named(service) if is_job else self.programs(service)))
+        found = set(self.baselines.among(run, self.single_files(service)))
+        for top in self.folders(service):
+            edits = list(self.baselines.below(run, top, Scope.PROJECT))
+            # A mounted folder that git ignores may hold uploads, or a build's output.
+            is_built = bool(edits) and self.is_built(top / "any")
+            for edit in edits:
+                needs_suffix = edit.status is not GitStatus.TRACKED and (edit.is_new or is_built)
+                if (has_code_suffix(edit.path.name) or not needs_suffix) and self.matters(edit.path):
+                    found.add(edit.path)
+        return found
+
+    def edited_servers(self, live: Mapping[str, Observed]) -> dict[str, list[str]]:
+        """Return the files that were edited since each running server started, by service."""
+        found = {}
+        for service in self.spec.services:
+            running = live.get(service.name)
+            if not running or running.phase is not Phase.RUNNING or running.started_at is None:
+                continue
+            if service.name in self.jobs:
+                continue
+            run = Run(service.name, running.started_at)
+            paths = self.edits(service, run)
+            # `up` restarts a service for its listed sources, but a lab with a fault gets no `up`.
+            for source in service.restart_on_change or ():
+                paths.update(self.listed_edits(run, os.path.normpath(self.lab.root / source)))
+            if paths:
+                found[service.name] = sorted(map(self.name, paths))
+        return found

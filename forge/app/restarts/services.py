@@ -1,5 +1,6 @@
 """Compare the images, mounts and sources of a lab's services with those that they started with."""
 
+import math
 import time
 from collections.abc import Collection, Iterator, Mapping
 from functools import partial
@@ -7,6 +8,7 @@ from pathlib import Path
 
 from forge.app.restarts.live_updates import LiveUpdates
 from forge.app.restarts.reloads import ReloadTarget
+from forge.app.restarts.service_code import LabCode
 from forge.host.baselines import Baselines, Run
 from forge.host.copied_files import CopiedFiles
 from forge.host.file_lists import Scope
@@ -29,13 +31,13 @@ class ServiceInputs:
 
     def __init__(
         self,
-        state_dir: Path,
+        code: LabCode,
         live_updates: LiveUpdates,
         desired: Mapping[Key, Desired],
         observed: Mapping[Key, Observed],
     ) -> None:
-        self._state_dir = state_dir
-        self._copies = CopiedFiles(state_dir)
+        self._code = code
+        self._copies = CopiedFiles(code.lab.state_dir)
         self._live_updates = live_updates
         self._desired = desired
         self._observed = observed
@@ -52,19 +54,13 @@ class ServiceInputs:
             producers = (image,) if self._live_updates.may_restart(user, image.name) else ()
             yield RestartTrigger(desired.key, f"image {image.name}", running != needed, producers)
         writers = tuple(need.key for need in desired.needs if need.key.kind in _FILE_WRITERS)
+        run = Run(found.key.name, found.started_at or math.inf)
         for path in desired.watched:
+            edits = Baselines(self._code.lab.state_dir).below(run, Path(path), Scope.MOUNT)
             # A mount that is missing now would not be mounted again either.
-            changed = Path(path).exists() and self._has_changed(found, path, Scope.MOUNT)
-            yield RestartTrigger(desired.key, f"volume {path}", changed, writers)
+            yield RestartTrigger(desired.key, f"volume {path}", Path(path).exists() and any(edits), writers)
         for path in desired.sources:
-            yield RestartTrigger(desired.key, f"source {path}", self._has_changed(found, path, Scope.SOURCES))
-
-    def _has_changed(self, service: Observed, path: str, scope: Scope) -> bool:
-        if service.started_at is None:
-            return False
-        return any(
-            Baselines(self._state_dir).below(Run(service.key.name, service.started_at), Path(path), scope)
-        )
+            yield RestartTrigger(desired.key, f"source {path}", any(self._code.listed_edits(run, path)))
 
     def reload_targets(self, image: Key) -> Iterator[ReloadTarget]:
         for key, desired in self._desired.items():

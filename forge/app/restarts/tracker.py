@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from forge.app.observed import ObservedState
 from forge.app.restarts.live_updates import LiveUpdates
 from forge.app.restarts.reloads import copy_update
+from forge.app.restarts.service_code import LabCode
 from forge.app.restarts.services import ServiceInputs
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.containers import Container
@@ -46,12 +47,13 @@ class RestartTracker:
 
     def __init__(
         self,
-        state_dir: Path,
+        code: LabCode,
         live_state: ObservedState,
         desired: Mapping[Key, Desired],
         clusters: Mapping[Key, ClusterResource],
         observed: Mapping[Key, Observed],
     ) -> None:
+        state_dir = code.lab.state_dir
         self._live_state = live_state
         self._desired = desired
         self._observed = observed
@@ -64,7 +66,7 @@ class RestartTracker:
         self._finished: set[str] = set()
         self._built = dict(_built_images(self._desired))
         self.live_updates = LiveUpdates(live_state.lab, desired, observed, live_state.recorded)
-        self.services = ServiceInputs(state_dir, self.live_updates, self._desired, observed)
+        self.services = ServiceInputs(code, self.live_updates, self._desired, observed)
         built = [key.name for key in self._built]
         self._clusters = {
             k.name: _workload_restarts(state_dir, k.name, self.live_updates, built) for k in clusters

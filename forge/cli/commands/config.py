@@ -102,6 +102,7 @@ def init(
         is_compose,
         is_other_input,
         template_files,
+        with_ignored_edits,
         with_schema,
         write_new_files,
     )
@@ -137,13 +138,17 @@ def init(
             if others:
                 summary += f", with {', '.join(sorted(others))}"
         elif procfile is not None:
-            files = {lab.config: lab_from_procfile(lab, name, procfile, console.note).encode()}
+            text = lab_from_procfile(lab, name, procfile, console.note)
+            files = {lab.config: with_ignored_edits(text, lab.root, [procfile]).encode()}
             summary += f", which includes {procfile}"
         elif compose_file is not None:
             choice = NO_FLAGS if lab.options.compose == NO_FLAGS else lab.overrides().compose
             if choice.files[:1] != (compose_file,):  # --config has named another Compose file
                 choice = replace(choice, files=())
-            files = {lab.config: compose_starter(compose_file, choice).encode()}
+            text = with_ignored_edits(
+                compose_starter(compose_file, choice), lab.root, [compose_file, *choice.files]
+            )
+            files = {lab.config: text.encode()}
             summary += f", which includes {', '.join(choice.files) or compose_file}"
         else:
             files = {lab.config: starter(name).encode()}

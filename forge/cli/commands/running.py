@@ -78,6 +78,12 @@ def run_test(
         bool,
         Option("--ignore-edits", help="Test even if the lab runs code or migrations from before an edit."),
     ] = False,
+    accept_migrations: Annotated[
+        bool,
+        Option(
+            "--accept-migrations", help="Record that the databases match the migrations, as after a reset."
+        ),
+    ] = False,
     parallel: Parallel = PARALLEL,
     timeout: Timeout = TIMEOUT_S,
     no_build: NoBuild = False,
@@ -99,7 +105,7 @@ def run_test(
     command = OneOff(service, words, tty=_has_terminal()) if service else words
     options = RunOptions(parallel, timeout, builds=not no_build)
     with session(replace(flags, output="text")) as (lab, console):
-        code = LabTest(lab, console, options, command, logs, keep, ignore_edits).run()
+        code = LabTest(lab, console, options, command, logs, keep, ignore_edits, accept_migrations).run()
     raise typer.Exit(code)
 
 

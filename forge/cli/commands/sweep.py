@@ -88,7 +88,9 @@ def sweep(
     ] = False,
     ignore_edits: Annotated[
         bool,
-        Option("--ignore-edits", help="Sweep a process whose code was edited as it is, without a restart."),
+        Option(
+            "--ignore-edits", help="Sweep a lab with edited code or migrations as it is, without a restart."
+        ),
     ] = False,
     hold: Annotated[
         float | None,
@@ -177,7 +179,8 @@ def drill(
         Option("--restart", help="Restart edited processes first, and the suspects after a finding."),
     ] = False,
     ignore_edits: Annotated[
-        bool, Option("--ignore-edits", help="Drill even if a process runs code that has since been edited.")
+        bool,
+        Option("--ignore-edits", help="Drill even if the lab runs code or migrations from before an edit."),
     ] = False,
     hold: Annotated[float, _time_option("Seconds for which each outage lasts.")] = _HOLD_S,
     rest: Rest = _REST_S,

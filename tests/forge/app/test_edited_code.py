@@ -1,7 +1,6 @@
 """Which edits of a process's code are reported, with and without a real git repository."""
 
 import json
-import math
 import subprocess
 import time
 from dataclasses import replace
@@ -9,9 +8,7 @@ from dataclasses import replace
 import pytest
 
 from forge.app.live_services import observe_services
-from forge.app.restarts import edited_code
-from forge.app.restarts.edited_code import EditedCode, find_edited_code
-from forge.plan.restarts.command_files import scripts_of
+from forge.app.restarts.service_code import LabCode
 from forge.render.edited_code import edit_warning
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import HEAD, FakeLab
@@ -29,9 +26,11 @@ FILES = [
 
 
 class Project(FakeLab):
-    def start(self, **services):
+    def start(self, ignored=(), **services):
         listed = json.dumps([{"name": name, **fields} for name, fields in services.items()])
-        self.write(f"{HEAD.replace('docker', 'embedded')}  services: {listed}\n")
+        self.write(
+            f"{HEAD.replace('docker', 'embedded')}  ignoreEdits: {json.dumps(ignored)}\n  services: {listed}\n"
+        )
         self.settle()
         assert self.up()[1].is_complete
         self.settle()
@@ -52,10 +51,10 @@ class Project(FakeLab):
     def edit(self, *names, text="edited"):
         write_files(self.folder, dict.fromkeys(names, text))
 
-    def found(self, began=math.inf, command="", **observed):
+    def found(self, **observed):
         live = observe_services(self.lab, self.open_host).live
         live = {name: replace(live[name], **observed) for name in live}
-        return find_edited_code(self.lab, live, began, scripts_of(command, self.folder))
+        return LabCode(self.lab, self.lab.load().environment.spec, self.lab.state().key).edited_servers(live)
 
     def leave_git(self):
         (self.folder / ".git").rename(self.folder / "no-git")
@@ -71,7 +70,6 @@ class Project(FakeLab):
 def project(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.setenv("GIT_CEILING_DIRECTORIES", str(tmp_path))
-    monkeypatch.setattr(edited_code, "_START_UP_S", 0.0)  # the tests edit sooner than any user
     made = Project(tmp_path / "lab")
     made.edit(*FILES, text="first")
     made.edit(".gitignore", text="*.out\ndist\n")
@@ -80,16 +78,90 @@ def project(tmp_path, monkeypatch):
     return made
 
 
-def test_tracked_text_files_and_untracked_sources_count(project):
+def test_every_tracked_file_counts_whatever_its_name(project):
     project.start(web=WEB)
     project.git("add", "forge.yaml")
-    project.edit(*FILES, "untracked.py", "src/new.py", "web.state", "rows.json", "app.yaml", "dump.sql")
-    project.edit("dist/ignored.js", "node_modules/a/index.js", "tests/new.py")
+    project.edit(*FILES)
     project.edit("logo.png", text="\0")
-    project.git("add", "src/new.py")
     project.git("rm", "-f", "src/old.py")
-    code = ["schema.rb", "src/docs/views.py", "src/new.py", "src/old.py", "src/page.html", "src/shop.py"]
-    assert project.found().files == {"web": [*code, "start-db.sh", "untracked.py", "web.py"]}
+    project.write((project.folder / "forge.yaml").read_text() + "# a note\n")
+    assert project.found() == {"web": sorted(FILES)}
+
+
+@pytest.mark.parametrize("has_git", [True, False])
+@pytest.mark.parametrize(
+    ("name", "counts_if_old", "counts_if_new"),
+    [
+        *((name, True, True) for name in ("new.py", "tests/new.py", "app.yaml", "a.sql", "pages/a.html")),
+        *((name, True, True) for name in ("local.py", "conf/local.py")),  # these are ignored
+        *((name, True, False) for name in ("prompts/system.md", "rows.json", "uploads/a.png")),
+        *((name, False, False) for name in ("a.out", "dist/a.js", "node_modules/a/b.js", "made/a.js")),
+        *((name, False, False) for name in ("junit.xml", "a.log", "dev.sqlite3", ".pytest_cache/v/nodeids")),
+        *((name, False, False) for name in ("pg/postgresql.conf", "env/lib/a.py", ".web.py.swp")),
+    ],
+)
+def test_an_untracked_file(project, has_git, name, counts_if_old, counts_if_new):
+    if not has_git:
+        project.leave_git()
+    project.edit("pg/PG_VERSION", "env/pyvenv.cfg")
+    project.edit(".gitignore", text="*.out\ndist\nlocal.py\nno-git\n")
+    project.edit("made/.gitignore", text="*\n!.gitignore\n")
+    project.start(web=WEB)
+    project.edit(name, text="first")
+    assert project.found() == ({"web": [name]} if counts_if_new else {})
+    project.start(web=WEB | {"env": {"A": "b"}})
+    project.edit(name, text="first")
+    assert project.found() == {}
+    project.edit(name)
+    assert project.found() == ({"web": [name]} if counts_if_old else {})
+
+
+@pytest.mark.parametrize("sources", [None, ["."]], ids=str)
+def test_ignore_edits_hides_files_but_none_that_a_command_names(project, sources):
+    api = {"command": "python3 tests/fake_api.py", "restartOnChange": sources}
+    project.start(["/tests", "*.md", "!/doc/*.md"], web=WEB | {"restartOnChange": sources}, api=api)
+    project.edit("tests/helper.py", "README.md")
+    assert (project.found(), project.replaced_by_up()) == ({}, set())
+    project.edit("tests/fake_api.py")
+    assert project.found() == {"api": ["tests/fake_api.py"]}
+    assert project.replaced_by_up() == ({"api"} if sources else set())
+
+
+def test_a_program_outside_the_project_counts_despite_a_list(project):
+    project.edit("../bin/server", text="first")
+    project.start(web={"command": f"{project.folder.parent}/bin/server", "restartOnChange": ["."]})
+    project.edit("../bin/server")
+    assert project.found() == {"web": ["../bin/server"]}
+
+
+def test_a_listed_file_counts_despite_ignore_edits(project):
+    project.start(["*.md"], web=WEB | {"restartOnChange": ["README.md"]})
+    project.edit("README.md")
+    assert project.replaced_by_up() == {"web"}
+
+
+@pytest.mark.parametrize(
+    ("name", "pattern", "counts"),
+    [
+        ("data/rows.json", "/data/rows.json", False),
+        ("data/rows.json", "/data", True),
+        ("web.py", "web.py", True),
+    ],
+)
+def test_only_its_exact_path_exempts_the_data_that_a_command_names(project, name, pattern, counts):
+    project.edit(name, text="first")
+    project.start([pattern], web={"command": f"serve {name}"})
+    project.edit(name)
+    assert bool(project.found()) == counts
+
+
+@pytest.mark.parametrize("name", ["local.py", "server.log", "dist/app.js"])
+def test_listing_the_project_misses_nothing_that_stopped_tests(project, name):
+    project.edit(".gitignore", text="dist\nlocal.py\n")
+    project.edit(name, text="first")
+    project.start(web={"command": "node dist/app.js", "restartOnChange": ["."]})
+    project.edit(name)
+    assert project.replaced_by_up() == {"web"}
 
 
 def test_the_inputs_of_a_step_are_not_a_processs_code(project):
@@ -98,7 +170,7 @@ def test_the_inputs_of_a_step_are_not_a_processs_code(project):
     project.git("add", "k8s")
     stack = "  stacks: {app: {steps: [{type: manifest, path: k8s}]}}\n"
     project.write((project.folder / "forge.yaml").read_text() + stack)
-    assert project.found().files == {"web": ["web.py"]}
+    assert project.found() == {"web": ["web.py"]}
 
 
 def test_who_is_advised_to_restart(project):
@@ -110,9 +182,9 @@ def test_who_is_advised_to_restart(project):
         assets=WEB | {"restartOnChange": []},
     )
     project.edit("web.py", "tests/fake_api.py")
-    assert project.found().files == {"web": ["web.py"], "api": ["tests/fake_api.py", "web.py"]}
+    assert project.found() == {name: ["tests/fake_api.py", "web.py"] for name in ("web", "api")}
     project.edit("start-db.sh")
-    assert project.found().files["db"] == ["start-db.sh"]
+    assert project.found()["db"] == ["start-db.sh"]
     assert project.replaced_by_up() == set()
 
 
@@ -120,11 +192,11 @@ def test_the_content_at_the_start_is_no_edit(project):
     project.edit("web.py", text="not staged")
     project.start(web=WEB)
     project.edit("web.py", "src/shop.py")
-    assert project.found().files == {"web": ["src/shop.py", "web.py"]}
+    assert project.found() == {"web": ["src/shop.py", "web.py"]}
     project.edit("web.py", text="not staged")
     project.edit("src/shop.py", text="first")
     project.git("add", "web.py")
-    assert project.found().files == {}
+    assert project.found() == {}
 
 
 @pytest.mark.parametrize("flag", ["--assume-unchanged", "--skip-worktree"])
@@ -134,9 +206,9 @@ def test_a_file_that_git_does_not_watch_is_compared_by_its_content(project, flag
     project.edit("src/shop.py", text="local")
     project.start(web=WEB)
     project.edit("src/shop.py", text="local")
-    assert project.found().files == {}
+    assert project.found() == {}
     project.edit("web.py", "src/shop.py")
-    assert project.found().files == {"web": ["src/shop.py", "web.py"]}
+    assert project.found() == {"web": ["src/shop.py", "web.py"]}
 
 
 def test_an_untracked_source_is_compared_by_its_content(project):
@@ -144,10 +216,10 @@ def test_an_untracked_source_is_compared_by_its_content(project):
     project.start(web=WEB)
     project.edit("new.py", text="first")
     project.git("add", "page.html")
-    assert project.found().files == {}
+    assert project.found() == {}
     project.edit("new.py")
     (project.folder / "gone.py").unlink()
-    assert project.found().files == {"web": ["gone.py", "new.py"]}
+    assert project.found() == {"web": ["gone.py", "new.py"]}
 
 
 def test_a_commit_is_no_edit_and_a_checkout_is(project):
@@ -157,9 +229,9 @@ def test_a_commit_is_no_edit_and_a_checkout_is(project):
     project.edit("web.py", "new.py", text="second")
     project.edit("src/shop.py", text="first")
     project.commit("web.py", "new.py")
-    assert project.found().files == {}
+    assert project.found() == {}
     project.git("checkout", "HEAD~")
-    assert project.found().files == {"web": ["new.py", "web.py"]}
+    assert project.found() == {"web": ["new.py", "web.py"]}
 
 
 def test_a_submodules_files_count(project):
@@ -168,120 +240,77 @@ def test_a_submodules_files_count(project):
     project.commit(folder="lib")
     project.git("submodule", "add", "./lib", "lib")
     project.start(web=WEB)
-    assert project.found().files == {}
+    assert project.found() == {}
     project.edit("lib/util.py")
-    assert project.found().files == {"web": ["lib/util.py"]}
+    assert project.found() == {"web": ["lib/util.py"]}
 
 
-def test_a_file_that_is_written_during_up_counts_until_git_ignores_it(project):
+def test_a_file_that_is_written_during_up_counts_unless_git_ignores_it(project):
+    project.edit(".gitignore", text="version.py\n")
     project.start(web=WEB)
-    project.machine.before = lambda _: project.settle() or project.edit("schema.rb", text="generated")
+    project.machine.before = lambda _: project.settle() or project.edit("schema.rb", "version.py")
     project.start(web=WEB, release={"command": "exit 0", "job": True})
-    assert project.found().files == {"web": ["schema.rb"]}
-    project.edit(".gitignore", text="schema.rb\n")
-    project.git("rm", "--cached", "--force", "schema.rb")
-    assert project.found().files == {}
+    assert project.found() == {"web": ["schema.rb"]}
 
 
 @pytest.mark.parametrize("is_tracked", [True, False])
 def test_a_known_server_has_the_files_that_its_command_names(project, is_tracked):
-    project.edit("redis.conf", "redis.state", text="first")
+    project.edit("redis.conf", text="first")
     if is_tracked:
         project.git("add", "redis.conf")
-    project.start(web=WEB, cache={"command": "redis-server redis.conf --pidfile redis.state"})
-    project.edit("redis.conf", "redis.state", "web.py")
-    assert project.found().files == {"cache": ["redis.conf"], "web": ["web.py"]}
+    project.start(web=WEB, cache={"command": "redis-server redis.conf"})
+    project.edit("redis.conf", "web.py")
+    assert project.found() == {"cache": ["redis.conf"], "web": ["web.py"]}
 
 
 @pytest.mark.parametrize("source", ["*.py", "misspelt"])
 def test_a_listed_path_that_does_not_exist_leaves_the_check_on(project, source):
     project.start(web=WEB | {"restartOnChange": [source]})
-    assert project.found().files == {}
+    assert project.found() == {}
     project.edit("web.py")
-    assert project.found().files == {"web": ["web.py"]}
+    assert project.found() == {"web": ["web.py"]}
 
 
 def test_a_process_that_restarted_by_itself_has_read_the_edit(project):
     project.start(web=WEB)
     project.edit("web.py")
     restarted_at = time.time()
-    assert project.found(started_at=restarted_at).files == {}
+    assert project.found(started_at=restarted_at) == {}
     project.settle()
     project.edit("web.py", text="first")
-    assert project.found(started_at=restarted_at).files == {"web": ["web.py"]}
+    assert project.found(started_at=restarted_at) == {"web": ["web.py"]}
 
 
-@pytest.mark.parametrize(
-    ("name", "is_code"),
-    [
-        *((name, True) for name in ("web.py", "src/shop.py", "src/new.js", "made/kept.js")),
-        *(
-            (name, False)
-            for name in ("README.md", "tests/helper.py", "rows.csv", "data/db.json", "dist/a.js")
-        ),
-        *((name, False) for name in ("env/lib/a.py", "node_modules/a/b.js", ".tox/a.py", "made/a.js")),
-    ],
-)
-@pytest.mark.parametrize("has_outer_repository", [False, True])
-def test_outside_a_repository_files_count_as_untracked(project, name, is_code, has_outer_repository):
+@pytest.mark.parametrize("name", ["web.py", "README.md", "src/new.js", "made/kept.js"])
+def test_a_lab_that_its_repository_ignores_counts_as_outside_git(project, name):
     project.leave_git()
-    if has_outer_repository:
-        project.git("init", "..")
-        project.edit("../.gitignore", text="*\n")
-    project.edit("env/pyvenv.cfg")
+    project.git("init", "..")
+    project.edit("../.gitignore", text="*\n")
     project.edit("made/.gitignore", text="*\n!kept.js\n")
-    project.start(web=WEB, assets=WEB | {"restartOnChange": []})
-    project.edit("src/old.py", text="first")  # saved again, with the same content
-    project.edit(name)
-    assert project.found() == EditedCode({"web": [name]} if is_code else {})
+    project.start(web=WEB)
+    project.edit(name, "made/a.js")
+    assert project.found() == {"web": [name]}
 
 
-@pytest.mark.parametrize("has_git", [True, False])
 @pytest.mark.parametrize(
-    ("command", "name", "verdict"),
+    ("command", "name", "counts"),
     [
-        ("haproxy -f haproxy.cfg", "haproxy.cfg", "files"),
-        ("serve -c rules.yaml", "rules.yaml", "files"),
-        ("serve settings.toml", "settings.toml", "files"),
-        ("serve todos.yaml", "todos.yaml", "doubtful"),
-        ("serve --config=app.json", "app.json", "files"),
-        ("cd api && node --no-cache ./app.js", "api/app.js", "files"),
-        ("uvicorn api.main:app", "api/main.py", "files"),
-        ("python3 -m tasks", "tasks.py", "files"),
-        ("serve items.json", "items.json", "doubtful"),
-        ("serve --db rows.yaml", "rows.yaml", "doubtful"),
-        ("serve --state last.json", "last.json", None),
-        ("serve state.yaml", "state.yaml", None),
-        ("redis-server --cluster-config-file a.conf", "a.conf", None),
-        ("serve nodes.conf", "nodes.conf", None),
-        ("date >version.py; python3 version.py", "version.py", None),
-        ("envsubst <a.in >> a.conf; nginx -c a.conf", "a.conf", None),
-        ("serve rows.csv", "rows.csv", None),
+        ("haproxy -f dist/haproxy.cfg", "dist/haproxy.cfg", True),
+        ("serve --config=dist/app.json", "dist/app.json", True),
+        ("cd dist && node --no-cache ./app.js", "dist/app.js", True),
+        ("uvicorn dist.main:app", "dist/main.py", True),
+        ("python3 -m dist.tasks", "dist/tasks.py", True),
+        ("serve dist/app.js", "dist/other.js", False),
+        ("serve dist/rows.db", "dist/rows.db", False),
+        ("date >version.py; python3 version.py", "version.py", False),
+        ("envsubst <a.in >> a.conf; nginx -c a.conf", "a.conf", False),
     ],
 )
-def test_an_untracked_file_that_the_command_names(project, has_git, command, name, verdict):
-    if not has_git:
-        project.leave_git()
+def test_a_file_that_the_command_names_counts_even_in_an_ignored_folder(project, command, name, counts):
     project.edit(name, text="first")
     project.start(app={"command": ["sh", "-c", command], "job": False})
     project.edit(name)
-    expected = EditedCode(**{verdict: {"app": [name]}} if verdict else {})
-    assert project.found() == expected
-
-
-def test_untracked_settings_that_no_command_names_get_a_warning(project):
-    names = ["settings.yaml", "nodes.conf", "haproxy.cfg", "dist/app.yaml"]
-    project.edit(*names, text="first")
-    project.start(web=WEB, balancer={"command": "haproxy -f haproxy.cfg", "restartOnChange": []})
-    project.edit(*names, "report.yaml")
-    assert project.found() == EditedCode(doubtful={"web": ["settings.yaml"]})
-
-
-def test_a_named_file_that_git_ignores_or_that_is_new_is_no_edit(project):
-    project.edit("dist/app.js", text="first")
-    project.start(web={"command": "node dist/app.js made.conf"})
-    project.edit("dist/app.js", "made.conf")
-    assert project.found() == EditedCode()
+    assert project.found() == ({"app": [name]} if counts else {})
 
 
 def test_a_repository_that_ignores_the_whole_lab_hides_no_named_file(project):
@@ -290,49 +319,39 @@ def test_a_repository_that_ignores_the_whole_lab_hides_no_named_file(project):
     project.edit("../.gitignore", text="*\n")
     project.start(web=WEB)
     project.edit("web.py")
-    assert project.found().files == {"web": ["web.py"]}
+    assert project.found() == {"web": ["web.py"]}
 
 
 def test_one_commands_output_is_not_the_code_of_another(project):
     project.start(web=WEB, stamp={"command": ["sh", "-c", "date >schema.rb; serve"]})
     project.edit("schema.rb")
-    assert project.found() == EditedCode()
+    assert project.found() == {}
 
 
-@pytest.mark.parametrize("sign", ["at the start", "during the run", "Redis's comment"])
-def test_settings_that_the_program_may_have_rewritten_get_only_a_warning(project, monkeypatch, sign):
-    project.edit("a.conf", text="first")
-    project.start(web={"command": "serve a.conf"})
-    began = time.time() if sign == "during the run" else math.inf
-    project.settle()
-    if sign == "at the start":
-        monkeypatch.setattr(edited_code, "_START_UP_S", 600.0)
-    project.edit("a.conf", text="# Generated by CONFIG REWRITE" if sign == "Redis's comment" else "second")
-    assert project.found(began) == EditedCode(doubtful={"web": ["a.conf"]})
+@pytest.mark.parametrize(
+    ("command", "name", "counts"),
+    [
+        ("redis-server a.conf --sentinel", "a.conf", False),
+        ("node dist/app.js", "dist/app.js", False),
+        ("serve a.conf", "a.conf", True),
+    ],
+)
+def test_a_store_may_rewrite_its_settings_during_up_and_a_server_its_build(project, command, name, counts):
+    project.edit(name, text="first")
 
+    def rewrite(_):
+        if "first" in project.running():
+            project.settle()
+            project.edit(name, text="rewritten")
 
-def test_settings_that_redis_has_rewritten_as_it_started_are_no_edit(project, monkeypatch):
-    monkeypatch.setattr(edited_code, "_START_UP_S", 600.0)
-    project.edit("sentinel.conf", text="first")
-    project.start(watcher={"command": "redis-server sentinel.conf --sentinel"})
-    project.edit("sentinel.conf", text="first\n# Generated by CONFIG REWRITE")
-    assert project.found() == EditedCode()
-
-
-def test_a_process_that_the_run_has_started_gets_only_a_warning(project):
-    began = time.time()
-    project.start(web=WEB)
-    project.edit("version.py")
-    assert project.found(began) == EditedCode(doubtful={"web": ["version.py"]})
-
-
-def test_the_script_of_a_request_is_code_only_for_a_service_that_names_it(project):
-    project.edit("smoke", "smoke.py", text="first")
-    project.git("add", ".")
-    project.start(web=WEB, clock={"command": "python3 smoke.py"})
-    project.edit("smoke", "smoke.py", "src/page.html")
-    found = project.found(command="./smoke src/page.html && python3 smoke.py")
-    assert found.files == {"web": ["src/page.html"], "clock": ["smoke.py", "src/page.html"]}
+    project.machine.before = rewrite
+    project.start(
+        first={"command": command}, last={"command": "serve", "dependsOn": ["first"], "restartOnChange": []}
+    )
+    assert (project.folder / name).read_text() == "rewritten"
+    assert bool(project.found()) == counts
+    project.edit(name)
+    assert project.found() == {"first": [name]}
 
 
 def test_listed_sources_are_an_ordinary_edit(project):
@@ -340,11 +359,11 @@ def test_listed_sources_are_an_ordinary_edit(project):
     project.start(web=WEB | {"restartOnChange": ["src", "web.py"]}, built=WEB | {"restartOnChange": "dist"})
     project.edit("schema.rb", "src/__pycache__/shop.pyc", "src/a.out", "src/.shop.py.swp", "src/dev.sqlite3")
     project.edit("src/pg/PG_VERSION", "src/pg/base/1")
-    assert (project.found().files, project.replaced_by_up()) == ({}, set())
+    assert (project.found(), project.replaced_by_up()) == ({}, set())
     for name, service in [("web.py", "web"), ("src/new/a.py", "web"), ("dist/app.js", "built")]:
         project.settle()
         project.edit(name)
-        assert (project.found().files, project.replaced_by_up()) == ({service: [name]}, {service})
+        assert (project.found(), project.replaced_by_up()) == ({service: [name]}, {service})
     project.settle()
     (project.folder / "src/old.py").unlink()
     assert (project.replaced_by_up(), project.replaced_by_up()) == ({"web"}, set())
@@ -352,20 +371,6 @@ def test_listed_sources_are_an_ordinary_edit(project):
 
 def test_a_warning_lists_each_set_of_files_once():
     many = [f"{number}.py" for number in range(12)]
-    warning = edit_warning({"worker": ["a\x1b.py"], "web": ["a\x1b.py"], "clock": many})
+    warning = edit_warning({"worker": ["a\x1b.py"], "web": ["a\x1b.py"], "clock": many}, "`restart`")
     assert '9.py and 2 more changed after clock started; "a\\u001b.py" changed after web, worker' in warning
-    assert warning.endswith("`praxis-forge service restart clock web worker`")
-
-
-@pytest.mark.parametrize("command", ["python3 web.py", "uvicorn web:app", "python3 -m web"])
-def test_an_imported_file_is_code_whatever_its_name(project, command):
-    web = "import os, ab_test as ab\nfrom src import (\n  shop,\n)\ndef check():\n    import lazy_test\n"
-    project.edit("web.py", text=f"{web}try:\n    from local import *\nexcept ImportError:\n    pass\n")
-    project.edit("src/shop.py", text="from .test_mode import ON")
-    project.edit(".gitignore", text="local.py\nother.py")
-    names = ("ab_test.py", "src/test_mode.py", "lazy_test.py", "web_test.py", "local.py", "other.py")
-    project.edit(*names, text="first")
-    project.start(web=WEB | {"command": command})
-    assert project.found() == EditedCode()
-    project.edit(*names)
-    assert project.found() == EditedCode({"web": ["ab_test.py", "src/test_mode.py"]}, {"web": ["local.py"]})
+    assert warning.endswith("run `restart`")

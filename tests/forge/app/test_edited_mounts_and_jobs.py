@@ -1,108 +1,33 @@
 """Which edits stop tests on a lab of containers, and that tests repeat no job. The machine is a fake one."""
 
-import json
-import time
-from dataclasses import replace
+import subprocess
 
 import pytest
 
-from forge.app import up
-from forge.app.restarts import code_recorder, edited_code
-from forge.errors import Unhealthy, UsageError
-from forge.host import file_lists
-from forge.plan.data_safety.deletion_policy import TEST
-from forge.plan.values import Key
-from forge.testing.old_code import OldCodeGuard
+from forge.app.restarts import code_recorder
+from forge.errors import UsageError
+from forge.host import baselines, git_files
+from forge.spec.problems import ConfigErrors
+from tests.forge.app.edited_lab import JOB, PROJECT, Project
 from tests.forge.kit.compose import write_files
-from tests.forge.kit.fake_lab import HEAD, FakeLab
-from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.usefixtures("brief_uptime")
-
-FILES = [
-    *("app/web.py", "app/seed.py", "app/page.html", "migrations/0001.sql", "schema.sql", "README.md"),
-    *(
-        "tests/kit.py",
-        "tests/nginx/site.conf",
-        "nginx.conf",
-        "prometheus.yml",
-        "init/1.sql",
-        "data/nodes.yaml",
-    ),
-]
-PROJECT = {"volumes": [".:/srv"]}
-JOB = {"job": True, "args": ["exit", "0"]}
-
-
-class Project(FakeLab):
-    volume = "{name: rows}"
-
-    def declare(self, **services):
-        listed = [
-            {"name": name, "image": "app:1", "job": False, **fields} for name, fields in services.items()
-        ]
-        self.write(f"{HEAD}  volumes: [{self.volume}]\n  services: {json.dumps(listed)}\n")
-
-    def start(self, **services):
-        self.declare(**services)
-        self.settle()
-        assert self.up()[1].is_complete
-        self.settle()
-
-    def settle(self):
-        """Wait until the file system's coarse clock has passed the present moment."""
-        now, marker = time.time(), self.folder.parent / "clock"
-        eventually(lambda: marker.touch() or marker.stat().st_ctime, lambda at: at > now)
-
-    def edit(self, name):
-        if name.startswith("-"):
-            (self.folder / name[1:]).unlink()
-        else:
-            write_files(self.folder, {name: "edited"})
-        self.settle()
-
-    def test(self):
-        """Update the lab as tests do. Return the error's first command, or else the services that it replaced."""
-        before = {thing.id for thing in self.machine.containers.values()}
-        self.guard = OldCodeGuard(self.lab, ignores_edits=False)
-        request = replace(self.request, repeats_one_offs=False, guard=self.guard)
-        try:
-            assert up.up(self.lab, self.listener, self.cancel, request, TEST)[1].is_complete
-        except Unhealthy as error:
-            self.notes = list(error.detail)
-            self.refusal = error
-            return error.hint.split("`")[1].removeprefix("praxis-forge ")
-        return " ".join(one.key.name for one in self.machine.containers.values() if one.id not in before)
 
 
 @pytest.fixture
 def project(tmp_path, monkeypatch):
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    monkeypatch.setenv("GIT_CEILING_DIRECTORIES", str(tmp_path))
-    monkeypatch.setattr(edited_code, "_START_UP_S", 0.0)  # the tests edit sooner than any user
-    made = Project(tmp_path / "lab")
-    write_files(made.folder, dict.fromkeys(FILES, "first"))
-    return made
+    return Project.made_in(tmp_path, monkeypatch)
 
 
 @pytest.mark.parametrize(
     ("mount", "name", "stops"),
     [
-        (".:/srv", "app/web.py", True),
-        (".:/srv", "-app/web.py", True),
-        (".:/srv", "app/new.py", True),
-        (".:/srv", "README.md", False),
-        (".:/srv", "tests/kit.py", False),
+        *((".:/srv", name, True) for name in ("app/web.py", "-app/web.py", "app/new.py", "README.md")),
         (".:/srv", "junit.xml", False),
-        (".:/srv", ".pytest_cache/v/cache/nodeids", False),
         ("./app:/srv", "nginx.conf", False),
-        ("./tests:/srv/tests", "tests/kit.py", False),
-        ("./tests/nginx:/etc/nginx/conf.d", "tests/nginx/site.conf", True),
         ("./tests/nginx:/etc/nginx/conf.d", "tests/nginx/new.conf", True),
         ("./nginx.conf:/nginx.conf", "nginx.conf", True),
-        ("./prometheus.yml:/etc/prometheus.yml", "prometheus.yml", True),
-        ("./app/page.html:/page.html:ro", "app/page.html", True),
-        ("./data:/data", "data/nodes.yaml", False),
+        ("./README.md:/prompt.md:ro", "README.md", True),
     ],
 )
 def test_an_edit_in_a_servers_mount(project, mount, name, stops):
@@ -111,124 +36,134 @@ def test_an_edit_in_a_servers_mount(project, mount, name, stops):
     assert project.test() == ("service restart web" if stops else "")
 
 
-@pytest.mark.parametrize(("line", "replaced"), [(0, "web"), (1, "")], ids=["sources", "reloader"])
-@pytest.mark.parametrize("name", ["app/web.py", "-app/web.py"])
-def test_each_printed_setting_ends_the_stop(project, name, line, replaced):
-    project.start(web=PROJECT)
+@pytest.mark.parametrize(
+    ("name", "stops"), [("nginx.conf", True), ("tests/nginx/site.conf", True), ("data/nodes.yaml", False)]
+)
+def test_a_store_sees_its_mounts_apart_from_its_data(project, name, stops):
+    project.start(redis={"volumes": ["./data:/data", "./nginx.conf:/a.conf", "./tests/nginx:/etc/redis"]})
     project.edit(name)
+    assert project.test() == ("service restart redis" if stops else "")
+
+
+@pytest.mark.parametrize(("name", "stops"), [("data/nodes.yaml", True), ("data/upload.png", False)])
+def test_only_code_counts_in_a_mounted_folder_that_git_ignores(project, name, stops):
+    write_files(project.folder, {".gitignore": "data", "data/upload.png": ""})
+    subprocess.run(["git", "init", "-q", project.folder], check=True)
+    project.start(web={"volumes": ["./data:/public"]})
+    project.edit(name)
+    assert project.test() == ("service restart web" if stops else "")
+
+
+SEED = PROJECT | JOB | {"entrypoint": ["app/seed.py"]}
+SHOP = {
+    "db": {"volumes": ["rows:/data", "./init:/docker-entrypoint-initdb.d"]},
+    "cache": {"args": ["redis-server", "/a.conf"], "volumes": ["./nginx.conf:/a.conf"]},
+    "migrate": PROJECT | JOB,
+    "seed": SEED,
+    "assets": JOB | {"volumes": ["./app:/ui", "rows:/www"]},
+    "web": PROJECT,
+    "worker": {"volumes": ["./app:/app", "./schema.sql:/schema.sql"]},
+}
+
+
+def test_one_block_covers_all_services(project):
+    project.set(ignoreEdits=["/notes"])
+    project.start(**SHOP)
+    project.edit("README.md")
     project.test()
-    printed = [
-        text.partition("restartOnChange: ")[2].removesuffix("}") for text in project.notes if "{" in text
-    ]
-    project.declare(web=PROJECT | {"restartOnChange": json.loads(printed[line])})
-    assert (project.test(), project.test()) == (replaced, "")
+    lines = {"cache": ["nginx.conf"], "migrate": ["migrations"], "seed": [], "web": ["."]}
+    lines["worker"] = ["app", "schema.sql"]
+    assert project.block() == {
+        "ignoreEdits": ["/notes", "/tests", "/README.md"],
+        "services": [{"name": name, "restartOnChange": paths} for name, paths in lines.items()],
+    }
 
 
 @pytest.mark.parametrize(
     ("name", "result"),
     [
-        ("migrations/0002_add_lab_test.sql", "service start migrate"),
-        ("schema.sql", "service start migrate"),
-        ("app/seed.py", "service start migrate"),
-        ("migrations/0001.sql", "down -v db"),
-        ("-migrations/0001.sql", "down -v db"),
-        *((name, "") for name in ("app/web.py", "migrations/README.md", "tests/rows.sql", "dump.sql")),
+        ("tests/kit.py", ""),
+        ("README.md", ""),
+        ("docs/openapi.yaml", "web"),
+        ("-schema.sql", "web worker"),
+        ("migrations/0002.sql", "migrate web"),
+        ("app/seed.py", "service start seed"),
     ],
 )
-def test_an_edit_in_a_jobs_mount(project, name, result):
-    job = PROJECT | JOB | {"entrypoint": ["app/seed.py"], "dependsOn": ["db"]}
-    project.start(db={"volumes": ["rows:/data"]}, migrate=job)
+def test_after_the_block_is_pasted(project, name, result):
+    project.start(**{name: SHOP[name] for name in ("db", "migrate", "seed", "web", "worker")})
+    project.edit("README.md", "once")
+    project.test()
+    project.paste()
+    assert project.test() == ""
+    project.edit(name, "again")
+    assert sorted(project.test().split()) == sorted(result.split())
+
+
+@pytest.mark.parametrize(
+    ("server", "is_offered"),
+    [
+        ({"volumes": ["./tests:/app/tests"]}, True),
+        ({"volumes": ["./tests:/home/wiremock"]}, False),
+        ({"volumes": ["./tests/nginx:/etc/nginx"]}, False),
+        (PROJECT | {"args": ["python3", "tests/kit.py"]}, False),
+    ],
+)
+def test_the_block_ignores_no_tests_that_a_server_is_known_to_use(project, server, is_offered):
+    project.start(web=PROJECT, mock=server)
+    project.edit("app/web.py")
+    project.test()
+    assert ("/tests" in project.block()["ignoreEdits"]) == is_offered
+
+
+def test_the_block_has_a_mount_outside_the_lab(project):
+    write_files(project.folder, {"../lib/a.py": ""})
+    project.start(web={"volumes": [f"{project.folder.parent}/lib:/lib"]})
+    project.edit("../lib/a.py")
+    project.test()
+    project.paste()
+    assert (project.test(), project.test()) == ("web", "")
+
+
+def test_a_store_that_rewrites_its_settings_gets_an_empty_list(project):
+    project.start(cache=SHOP["cache"])
+    project.edit("nginx.conf", "# Generated by CONFIG REWRITE")
+    project.test()
+    assert project.block()["services"] == [{"name": "cache", "restartOnChange": []}]
+
+
+@pytest.mark.parametrize(
+    ("sources", "name", "result"),
+    [
+        *((None, name, "service start seed") for name in ("app/seed.py", "app/web.py", "schema.sql")),
+        ([], "app/seed.py", "service start seed"),
+        ([], "app/web.py", ""),
+        (["schema.sql"], "app/seed.py", "service start seed"),
+        (["schema.sql"], "schema.sql", "seed"),
+    ],
+    ids=str,
+)
+def test_an_edit_in_a_jobs_mount(project, sources, name, result):
+    project.start(seed=SEED | {"restartOnChange": sources})
     project.edit(name)
     assert project.test() == result
 
 
-def test_a_migration_that_has_gone_is_remembered_with_the_kept_data(project):
-    project.start(db={"volumes": ["rows:/data"]}, migrate=PROJECT | JOB | {"dependsOn": ["db"]})
-    project.down()
-    project.edit("-migrations/0001.sql")
-    project.up()
-    assert project.test() == "down -v db"
-
-
-def start_migrate(project):
-    request = replace(project.request, only=(Key("service", "migrate"),))
-    assert up.up(project.lab, project.listener, project.cancel, request, "service start")[1].is_complete
-
-
-@pytest.mark.parametrize("sources", [None, ["migrations"]], ids=str)
-@pytest.mark.parametrize(("mount", "reset"), [("rows:/data", "down -v db"), ("./data:/data", "down -v")])
-def test_only_a_reset_forgets_a_migration_that_is_gone(project, sources, mount, reset):
-    job = PROJECT | JOB | {"dependsOn": ["db"], "restartOnChange": sources}
-    project.start(db={"volumes": [mount]}, migrate=job)
-    project.edit("-migrations/0001.sql")
-    assert project.test() == reset
-    assert project.refusal.why.startswith("migrations/0001.sql is gone since migrate ran")
-    assert "service start" not in project.refusal.hint
-    project.up()
-    assert f"`praxis-forge {reset}`" in "".join(project.notes)
-    assert "service start" not in "".join(project.notes)
-    start_migrate(project)
-    assert project.test() == reset
-
-
 @pytest.mark.parametrize(
-    ("mounts", "keep", "advice"),
-    [
-        (["rows:/data"], "false", "tests then get empty volumes"),
-        (["./data:/data"], "false", "Tests share the files in your folders"),
-        (["rows:/logs", "./data:/data"], "false", "Tests share the files in your folders"),
-        (["rows:/data"], "true", "Tests share the volume rows"),
-    ],
+    ("name", "jobs"),
+    [("app/web.py", []), ("app/seed.py", ["seed"]), ("migrations/0002.sql", ["migrate"])],
 )
-def test_down_is_advised_only_if_it_keeps_the_data_from_tests(project, mounts, keep, advice):
-    project.volume = f"{{name: rows, keep: {keep}}}"
-    project.start(db={"volumes": mounts}, migrate=PROJECT | JOB | {"dependsOn": ["db"]})
-    project.edit("-migrations/0001.sql")
-    project.test()
-    assert advice in project.refusal.hint
-    assert ("To keep it" in project.refusal.hint) == ("empty" in advice)
-
-
-def test_a_start_by_name_accepts_an_edited_or_a_renamed_migration(project):
-    write_files(project.folder, {"migrations/0002.sql": "second"})
-    project.start(db={"volumes": ["rows:/data"]}, migrate=PROJECT | JOB | {"dependsOn": ["db"]})
-    (project.folder / "migrations/0002.sql").rename(project.folder / "migrations/0003.sql")
-    project.edit("migrations/0001.sql")
-    start_migrate(project)
-    assert project.test() == ""
-
-
-@pytest.mark.parametrize(
-    ("source", "name", "replaced"),
-    [("migrations", "migrations/0001.sql", "job"), ("app/seed.py", "-migrations/0001.sql", "")],
-)
-def test_a_job_with_a_list_needs_no_other_reset(project, source, name, replaced):
-    job = PROJECT | JOB | {"dependsOn": ["db"], "restartOnChange": [source]}
-    project.start(db={"volumes": ["rows:/data"]}, job=job)
+def test_up_warns_only_of_a_jobs_named_files_and_its_migrations(project, name, jobs):
+    project.start(migrate=PROJECT | JOB, seed=SEED)
     project.edit(name)
-    assert project.test() == replaced
-
-
-def test_a_migration_that_has_failed_can_be_corrected(project):
-    db, job = {"volumes": ["rows:/data"]}, PROJECT | JOB | {"dependsOn": ["db"]}
-    project.start(db=db, migrate=job)
-    write_files(project.folder, {"migrations/0002.sql": "broken"})
-    project.declare(db=db, migrate=job | {"args": ["exit", "1"]})
-    assert not project.up()[1].is_complete
-    project.edit("migrations/0002.sql")
-    project.declare(db=db, migrate=job)
-    assert project.test() == "migrate"
-
-
-def test_a_restart_does_not_apply_an_init_script(project):
-    project.start(db={"volumes": ["rows:/data", "./init:/docker-entrypoint-initdb.d"]})
-    project.edit("init/2.sql")
-    project.up(replace(project.request, replace=("service/db",)))
-    assert project.test() == "down -v db"
+    project.up()
+    assert [note.split("the job ")[1].split()[0] for note in project.notes if "have changed" in note] == jobs
 
 
 @pytest.mark.parametrize(
-    ("sources", "result"), [(None, "service start seed"), ([], ""), (["app/seed.py"], "seed")], ids=str
+    ("sources", "result"),
+    [(None, "service start seed"), ([], "service start seed"), (["app/seed.py"], "seed")],
+    ids=str,
 )
 def test_only_a_list_lets_tests_repeat_a_job_for_its_settings(project, sources, result):
     seed = JOB | {"restartOnChange": sources}
@@ -264,13 +199,24 @@ def test_a_pruned_job_is_not_repeated(project):
 
 def test_one_up_lists_a_folder_once_and_reads_few_of_its_files(project, monkeypatch):
     reads = []
-    blob_id = file_lists.git_files.blob_id
-    monkeypatch.setattr(file_lists, "_MAX_READS", 2)
+    blob_id = git_files.blob_id
+    monkeypatch.setattr(baselines, "_MAX_READS", 2)
     monkeypatch.setattr(code_recorder, "_CLOCK_TICK_S", 0.0)
-    monkeypatch.setattr(file_lists.git_files, "blob_id", lambda path: reads.append(path) or blob_id(path))
+    monkeypatch.setattr(
+        git_files, "blob_id", lambda path, **limit: reads.append(path) or blob_id(path, **limit)
+    )
     write_files(project.folder, {f"app/{number}.py": "" for number in range(20)})
     project.start(a=PROJECT, b=PROJECT | {"dependsOn": ["a"]}, c=PROJECT | {"dependsOn": ["b"]})
-    assert len([path for path in reads if path.is_file()]) == 2
+    assert len([path for path in reads if path.parent.name not in ("migrations", "init")]) == 2
     for number in range(20):
         project.edit(f"app/{number}.py")
     assert project.test() == "service restart a b c"
+
+
+@pytest.mark.parametrize("pattern", ["./tests", "", "!", "[z-a]", "a\\", "[[:alpha:]]"])
+def test_a_pattern_that_cannot_match_is_refused(project, pattern):
+    project.set(ignoreEdits=["*.[ch]", pattern])
+    project.declare(web=PROJECT)
+    with pytest.raises(ConfigErrors) as refusal:
+        project.lab.load()
+    assert [problem.message for problem in refusal.value.problems] == ["invalid pattern"]

@@ -320,13 +320,14 @@ ON_EMBEDDED = {
         *WORKER, file("worker.sh", "exec sleep 601"), stops("test -- true", "FG0945", "worker.sh", code=6),
         follow("restart"), run("test -- true"),
     ),
-    "edits of tests, documents and data stop nothing, nor does one that is ignored": (
-        *WORKER, file("test_it.py", "#"), file("README.md", "#"), file("rows.csv", "1"), run("test -- true"),
+    "new documents and data stop nothing, nor does an edit that is ignored": (
+        *WORKER, file("README.md", "#"), file("rows.csv", "1"), run("test -- true"),
         file("worker.sh", "exec sleep 601"), run("test --ignore-edits -- true"),
     ),
-    "test stops on an edited or new migration until its job has run": (
+    "test stops on an edited migration until it is accepted, and on a new one until its job has run": (
         *migrated(), file("schema/1.sql", "two"), stops("test --service tests", "FG0945", "schema/1.sql", "service start migrate", code=6),
-        run("service start migrate"), run("test --service tests"),
+        run("service start migrate"), stops("test --service tests", "FG0945", "down -v`", code=6),
+        run("test --accept-migrations --service tests"), run("test --service tests"),
         file("schema/2.sql", "new"), stops("test -- true", "FG0945", "schema/2.sql", code=6), run("test --ignore-edits -- true"),
     ),
     "a migration that is saved unchanged stops nothing, nor does another mounted file": (
@@ -352,7 +353,7 @@ ON_EMBEDDED = {
 ON_DOCKER = {
     "status judges containers whose state is lost, but no kept volume": LOST_STATE,
     "a test service with a Compose profile stops on a new migration": (
-        *composed(), run("test --service tests"), file("app/views.py", "#"), run("test --service tests"),
+        *composed(), run("test --service tests"), file("app/views.txt", "#"), run("test --service tests"),
         file("app/migrations/2.py", "two"), stops("test --service tests", "FG0945", "migrations/2.py", code=6),
         run("service start migrate"), run("test --service tests"),
     ),

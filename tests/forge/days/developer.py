@@ -2,10 +2,12 @@
 
 The right answers:
 
-- A test gives the verdict of a fresh lab, or stops. After the command that it prints, it gives that verdict.
+- A test gives the verdict of a fresh lab, or stops. After the commands that it prints, or after its
+  settings are pasted, it gives that verdict.
   The project's test compares the whole lab with the files on disk, so a fresh lab always passes.
 - Tests never change the developer's data, and a lab that they start never shows it to them.
-- An edit of a test or a document stops nothing.
+- Once those settings are pasted, an edit of a test or of the README stops nothing.
+- Tests ask for a reset only if the store holds a migration that the files no longer have.
 """
 
 # ruff: noqa: T201 - pytest shows the printed history when a seed fails
@@ -16,7 +18,6 @@ import shlex
 import shutil
 import subprocess
 import sys
-import time
 from dataclasses import replace
 from enum import Enum, auto
 
@@ -25,12 +26,9 @@ import yaml
 from tests.forge.days import shop
 from tests.forge.kit import user_pytest
 from tests.forge.kit.compose import write_files
-from tests.kit.eventually import eventually
 
 _client = {}
 exec(shop.CLIENT, _client)
-_START_UP_S = 1.1
-"""Forge takes settings that change within a second of a start for the program's own work. People are slower."""
 
 
 class Lab(Enum):
@@ -48,16 +46,27 @@ class Developer:
         self.may_stop = self.has_edited = False
         self.count = 0
         self.settings = {"lab": forge.folder.name, "greeting": "0", "flavour": "0", "pasted": {}}
-        self.last_command_at = 0.0
-        self.write(shop.FIRST_FILES)
+        self.settings |= {"ignored": [], "has_job": self.dice.random() < 0.5}
+        self.series = self.dice.choice(shop.SERIES)
+        self.texts = [
+            f"{folder}/{self.dice.choice(shop.NAMES)}" for folder in self.dice.sample(shop.FOLDERS, 3)
+        ]
+        files = dict.fromkeys([*self.texts, self.series.format(0)], "0")
+        files |= {"app/texts.json": json.dumps(self.texts), "app/series.txt": self.pattern}
+        self.write(shop.FIRST_FILES | files)
         self.has_git = self.dice.random() < 0.6
         if self.has_git:
             self.git("init")
             self.commit()
 
+    @property
+    def pattern(self):
+        return re.sub(r"\{.*\}", "*", self.series)
+
     def play(self, rounds):
         edits = [self.edit_code, self.edit_settings, self.edit_variable, self.edit_seed, self.add_migration]
         edits += [self.edit_migration, self.drop_migration, self.edit_test, self.edit_document, self.commit]
+        edits += [self.edit_text] * 3
         commands = [self.test] * 5 + [self.pytest, self.test_and_keep, self.up, self.down]
         commands += [self.rename_folder, self.test_in_worktree]
         if self.dice.random() < 0.85:
@@ -97,8 +106,10 @@ class Developer:
         self.edit({"app/prices.py": f"PRICE = {self.count}"})
 
     def edit_settings(self):
-        eventually(time.time, lambda now: now > self.last_command_at + _START_UP_S)
         self.edit({"app/settings.ini": str(self.count)})
+
+    def edit_text(self):
+        self.edit({self.dice.choice(self.texts): str(self.count)})
 
     def edit_variable(self):
         self.settings[self.dice.choice(("greeting", "flavour"))] = str(self.count)
@@ -109,11 +120,11 @@ class Developer:
 
     def migrations(self):
         return sorted(
-            str(path.relative_to(self.forge.folder)) for path in self.forge.folder.glob("migrations/*")
+            str(path.relative_to(self.forge.folder)) for path in self.forge.folder.glob(self.pattern)
         )
 
     def add_migration(self):
-        self.edit({f"migrations/{self.count:04}_more.sql": "new"})
+        self.edit({self.series.format(self.count): "new"})
 
     def edit_migration(self):
         self.edit({self.migrations()[-1]: str(self.count)})
@@ -124,6 +135,7 @@ class Developer:
             self.edit({})
 
     def edit_test(self):
+        self.may_stop |= not self.settings["ignored"]
         self.write(
             {
                 "tests/check.py": f"{shop.CHECK}# {self.count}",
@@ -133,11 +145,11 @@ class Developer:
         )
 
     def edit_document(self):
-        self.write({"README.md": str(self.count), "doc/notes.txt": str(self.count)})
+        self.may_stop |= not self.settings["ignored"]
+        self.write({"README.md": str(self.count)})
 
     def run(self, *arguments, check=0):
         done = self.forge(*arguments, check=check)
-        self.last_command_at = time.time()
         print("$", *arguments[:5], "->", done.returncode, done.stderr[-1500:])
         return done
 
@@ -192,6 +204,7 @@ class Developer:
             "price": int(self.read("app/prices.py").split()[-1]),
             "settings": self.read("app/settings.ini"),
             "fixture": self.read("fixture.txt"),
+            "texts": {name: self.read(name) for name in self.texts},
             "schema": {name: self.read(name) for name in self.migrations()},
             "greeting": self.settings["greeting"],
             "flavour": self.settings["flavour"],
@@ -199,7 +212,7 @@ class Developer:
         forge = replace(forge, env={**forge.env, "WANTED": json.dumps(wanted), "IS_NEW_LAB": "yes" * is_new})
         if with_pytest:
             done = subprocess.run(
-                [*user_pytest.COMMAND, "-Wignore", "tests/test_shop.py"],
+                [*user_pytest.COMMAND, "-Wignore", *flags, "tests/test_shop.py"],
                 cwd=forge.folder,
                 env=user_pytest.environ(forge),
                 capture_output=True,
@@ -208,7 +221,6 @@ class Developer:
             )
         else:
             done = forge("test", *flags, "--", sys.executable, "-BS", "tests/check.py", check=None)
-        self.last_command_at = time.time()
         print("$ test ->", done.returncode, done.stdout[-2500:], done.stderr[-2500:])
         return done.returncode, done.stdout + done.stderr
 
@@ -220,7 +232,15 @@ class Developer:
         if "FG0945" in output:
             assert not is_new, "a fresh lab is refused"
             assert self.may_stop, "an edit of a test or a document stops tests"
-            self.follow(output)
+            if "--accept-migrations" in output:
+                ran = before["schema"].items()
+                assert any(self.read(name) != text for name, text in ran), "a reset is asked for in vain"
+            # A developer who pastes the settings tries again at once, and may then be told of a command.
+            if "restartOnChange" in output and self.dice.random() < 0.5:
+                self.paste(output)
+                code, output = self.run_test(self.forge, *flags, is_new=False, with_pytest=with_pytest)
+        if "FG0945" in output:
+            flags += self.follow(output)
             code, output = self.run_test(
                 self.forge, *flags, is_new=self.lab is Lab.DOWN, with_pytest=with_pytest
             )
@@ -230,17 +250,28 @@ class Developer:
             if self.lab is Lab.OWN:
                 assert self.tables()["rows"] == self.rows, "the printed command has changed the rows"
 
+    def paste(self, error):
+        block = re.search(r"^spec:\n( .*\n)+", error, re.MULTILINE)[0]
+        spec = yaml.safe_load(block)["spec"]
+        self.settings["ignored"] = spec.get("ignoreEdits", self.settings["ignored"])
+        self.settings["pasted"] |= {entry["name"]: entry for entry in spec.get("services", ())}
+        self.write({})
+
     def follow(self, error):
-        """Do what an error says: run its commands, or now and then paste its settings in place of a restart."""
-        commands = re.findall(
-            r"`\S*praxis-forge ([^`]+)`", re.search(r"help: (.*?) and test again", error)[1]
-        )
-        lines = dict.fromkeys(re.findall(r'- (\{name: \w+, restartOnChange: \[".*\})', error))
-        if lines and self.dice.random() < 0.3:
-            self.settings["pasted"] |= {entry["name"]: entry for entry in map(yaml.safe_load, lines)}
-            self.write({})
-            commands = [command for command in commands if "service restart" not in command]
+        """Run the commands of an error, and return the flags with which it says to test again."""
+        advice = re.search(r"help: (.*?)test again", error)[1]
+        commands = re.findall(r"`\S*praxis-forge ([^`]+)`", advice)
+        needs_reset = "--accept-migrations" in error
+        is_whole = needs_reset and self.dice.random() < 0.3
+        if is_whole:
+            commands = ["down -v --timeout=0", "up --wait"] if self.lab is Lab.OWN else ["down --timeout=0"]
+            self.lab = Lab.OWN if self.lab is Lab.OWN else Lab.DOWN
+        elif needs_reset:
+            commands.insert(0, re.search(r"service db, which `\S*praxis-forge ([^`]+)`", error)[1])
+            if not self.settings["has_job"]:  # only the developer knows that the server migrates
+                commands.append("service restart web")
         for command in commands:
             self.run(*shlex.split(command))
-            if "down -v" in command and self.lab is Lab.OWN:
-                self.rows = []
+        if needs_reset and self.lab is Lab.OWN:
+            self.rows = []
+        return ("--accept-migrations",) if needs_reset and not is_whole else ()

@@ -33,7 +33,10 @@ WEB = """
 import json, os, socket, sys
 from client import db
 from prices import PRICE
+if "--with-schema" in sys.argv:
+    import migrate
 loaded = {"price": PRICE, "settings": open(sys.argv[2]).read(), "greeting": os.environ["GREETING"]}
+loaded["texts"] = {name: open(name).read() for name in json.load(open("app/texts.json"))}
 server = socket.create_server(("", 8000))
 while True:
     with server.accept()[0] as client:
@@ -43,7 +46,7 @@ while True:
 MIGRATE = """
 import glob
 from client import db
-db(schema={name: open(name).read() for name in glob.glob("migrations/*.sql")} | db()["schema"])
+db(schema={name: open(name).read() for name in glob.glob(open("app/series.txt").read())} | db()["schema"])
 """
 SEED = """
 import os, sys
@@ -76,11 +79,28 @@ FIRST_FILES = {
     "app/prices.py": "PRICE = 0",
     "app/settings.ini": "0",
     "fixture.txt": "0",
-    "migrations/0000_first.sql": "0",
     "tests/check.py": CHECK,
     "tests/test_shop.py": PYTEST,
     "README.md": "# shop",
 }
+FOLDERS = ("prompts", "docs", "doc", "spec", "lib", "e2e", "app/tests", "app/testdata", ".github", "static")
+NAMES = (
+    "system.md",
+    "README.md",
+    "openapi.yaml",
+    "ab_test.js",
+    "test_mode.py",
+    "NOTES",
+    "a.spec.ts",
+    "rows.csv",
+)
+"""The server reads some files with these folders and names, which look like those of documents and tests."""
+SERIES = (
+    "migrations/{:04}_more.sql",
+    "sql/V{}__add_test.sql",
+    "db/versions/r{}.sql",
+    "app/migrations/{:04}_a.py",
+)
 PROGRAMS = {
     "db": "store/db.py",
     "release": "app/migrate.py",
@@ -96,8 +116,13 @@ class Form(StrEnum):
     COMPOSE_BUILD = "Compose with a build"
 
 
-def definition(form, lab, greeting, flavour, pasted):
-    """Return the files that define the lab. *pasted* has the settings that an error has told the user to add."""
+def definition(form, lab, greeting, flavour, pasted, ignored, has_job):
+    """Return the files that define the lab.
+
+    *pasted* and *ignored* are the settings that an error has told the user to add. Without *has_job*, the
+    server migrates as it starts.
+    """
+    programs, order = dict(PROGRAMS), _ORDER
     services = {
         "db": {"healthCheck": _tcp(7000)},
         "release": {},
@@ -110,13 +135,17 @@ def definition(form, lab, greeting, flavour, pasted):
         "seed": {"FLAVOUR": flavour},
         "web": {"GREETING": greeting},
     }
+    if not has_job:
+        del services["release"], programs["release"]
+        programs["web"] += " --with-schema"
+        order = (("seed", "db", "healthy"), _ORDER[-1])
     if form in (Form.COMPOSE_MOUNT, Form.COMPOSE_BUILD):
-        files = _compose(form, env)
+        files = _compose(form, env, programs, order)
         document = HEAD | {"include": ["compose.yaml"], "spec": {}}
     else:
-        lines = {name: f"exec {sys.executable} -BS {program}" for name, program in PROGRAMS.items()}
+        lines = {name: f"exec {sys.executable} -BS {program}" for name, program in programs.items()}
         services["db"]["volumes"] = ["data:/data"]
-        for name, needed, condition in _ORDER:
+        for name, needed, condition in order:
             services[name]["dependsOn"] = [{"name": needed, "condition": condition}]
         for name, fields in services.items():
             fields |= {"env": env[name], "job": name in ("release", "seed")}
@@ -127,6 +156,7 @@ def definition(form, lab, greeting, flavour, pasted):
         if form is Form.PROCFILE:
             files["Procfile"] = "".join(f"{name}: {line}\n" for name, line in lines.items())
             document["include"] = ["Procfile"]
+    document["spec"]["ignoreEdits"] = ignored
     document["spec"]["services"] = [
         {"name": name, **fields, **pasted.get(name, {})} for name, fields in services.items()
     ]
@@ -136,14 +166,14 @@ def definition(form, lab, greeting, flavour, pasted):
 _ORDER = (("release", "db", "healthy"), ("seed", "release", "completed"), ("web", "seed", "completed"))
 
 
-def _compose(form, env):
+def _compose(form, env, programs, order):
     code = (
         {"build": "."}
         if form is Form.COMPOSE_BUILD
         else {"image": IMAGE, "volumes": [".:/srv"], "working_dir": "/srv"}
     )
     services = {}
-    for name, program in PROGRAMS.items():
+    for name, program in programs.items():
         services[name] = code | {
             "command": f"python3 -BS {program}",
             "environment": env[name],
@@ -152,7 +182,7 @@ def _compose(form, env):
     services["db"] |= {"image": IMAGE, "volumes": ["./store:/store:ro", "data:/data"], "working_dir": "/"}
     services["db"].pop("build", None)
     conditions = {"healthy": "service_healthy", "completed": "service_completed_successfully"}
-    for name, needed, condition in _ORDER:
+    for name, needed, condition in order:
         services[name]["depends_on"] = {needed: {"condition": conditions[condition]}}
     services["db"]["healthcheck"] = {"test": ["CMD", "true"]}
     files = {"compose.yaml": json.dumps({"services": services, "volumes": {"data": {}}})}

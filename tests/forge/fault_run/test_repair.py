@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from forge.app.stores import store_of
 from forge.fault_run.callers import call_graph
 from forge.fault_run.health import Ailment
 from forge.fault_run.parts import script_of
 from forge.fault_run.rejections import rate_limit
 from forge.fault_run.repair import Repairer
-from forge.fault_run.stores import store_of
 from forge.plan.faults.calls import Call, CallActivity, CallSnapshot
 from tests.forge.fault_run.graphs import graph, part
 

@@ -309,17 +309,6 @@ def test_a_lab_that_does_not_restart_is_mended_by_up(lab):
     assert rounds.repair_command() == "`praxis-forge up`"
 
 
-def test_a_newer_file_is_an_edit_unless_a_service_may_have_written_it(lab):
-    write_files(lab.folder, dict.fromkeys(["conf/a", "conf/.a.swp", "file", "out/own", "data/rows"], ""))
-    lab.declare(web={"volumes": ["./conf:/conf:ro", "./file:/file", "./out:/out", "./data:/data"]})
-    lab.up()
-    rounds = lab.begin()
-    assert rounds.newer_files() == []
-    lab.machine.containers["lab-web"].started_wall = 1.0
-    found = [(*one.names, one.are_edits) for one in rounds.newer_files()]
-    assert found == [("a", True), ("file", True), ("own", False)]
-
-
 def test_a_rounds_logs_are_kept_masked(lab, tmp_path):
     lab.declare(db=SERVER | {"args": ["say", "login hunter22"], "env": {"PASSWORD": "hunter22"}})
     rounds = lab.begin()

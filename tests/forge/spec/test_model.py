@@ -25,6 +25,8 @@ spec:
   volumes: [{name: rows, keep: true, size: 1g, suffix: forge}]
   wait: true
   sharedFolders: [./src]
+  ignoreEdits: [/tests]
+  migrations: [db/changes]
   forwards: [{name: ui, cluster: east, namespace: n, service: web, port: http, localPort: 3000, bindAddress: "::1"}]
   secrets: [{name: key, bytes: 16, encoding: base64}]
   certificates:

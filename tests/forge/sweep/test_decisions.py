@@ -14,7 +14,7 @@ from forge.fault_run.reset import (
     written_volumes,
 )
 from forge.fault_run.workloads import Workload, lasting_volumes
-from forge.host.mount_writes import MountWatch, changed_files
+from forge.host.mount_writes import MountWatch
 from forge.plan.faults.records import Fault, FaultMode, FaultTarget, TargetType
 from forge.plan.values import (
     Action,
@@ -207,7 +207,6 @@ def test_an_edit_is_found_beside_a_folder_that_cannot_be_listed(tmp_path, monkey
         monkeypatch.setattr("os.scandir", refuse_data)
     else:
         monkeypatch.setattr("forge.host.mount_writes._MAX_ENTRIES", 3)
-    assert changed_files(tmp_path, 0.0) == [tmp_path / "app.py"]
     assert MountWatch(tmp_path).is_written()
 
 

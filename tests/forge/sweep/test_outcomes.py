@@ -282,9 +282,9 @@ def test_a_summary_claims_no_more_than_its_rows(outcomes, last_line):
 
 def test_a_summary_names_what_did_not_run_again_and_how_to_mend_the_lab():
     result = SweepResult(final_problem="502", repair_command="`mend`", not_started=["seed"])
-    result.unread_edits = [("web", list("abcde"))]
+    result.edited_code = {"web": ["a", "b"]}
     summary = "".join(summary_lines(result, 4))
-    for said in ("run `mend`", "service start seed", "a, b, c and 2 more had changed since web started"):
+    for said in ("run `mend`", "service start seed", "a, b changed after web started"):
         assert said in summary
 
 

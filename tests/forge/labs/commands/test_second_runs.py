@@ -35,7 +35,7 @@ def test_followers_see_an_exit_and_a_saved_source_restarts_the_process(tmp_path)
 
 @pytest.mark.long
 def test_pytest_stops_on_an_edit_unless_told_to_ignore_it(tmp_path):
-    spec = {"services": [{"name": "worker", "command": "sh worker.sh"}]}
+    spec = {"ignoreEdits": ["/test_*.py"], "services": [{"name": "worker", "command": "sh worker.sh"}]}
     with embedded_lab(tmp_path, spec, {"worker.sh": WORKER, "test_it.py": TESTS}) as forge:
         for command in ("init", "add ."):
             subprocess.run(["git", *command.split()], cwd=tmp_path, check=True, capture_output=True)
@@ -71,7 +71,7 @@ def test_a_sweep_restarts_only_the_old_code_that_it_will_kill(tmp_path):
         (tmp_path / "worker.sh").write_text("exec sleep 601\n")
         refusal = sweep("pause:worker", check=6)
         assert "FG0945" in refusal
-        assert "generates one of these files" in refusal
+        assert 'restartOnChange: ["."]' in refusal
         assert "restarting worker" not in sweep("kill:worker", "--ignore-edits")
         (tmp_path / "worker.sh").write_text("exec sleep 602\n")
         assert "restarting worker for edited code" in sweep("kill:worker")
@@ -99,8 +99,8 @@ def test_a_restore_asks_git_only_if_it_starts_a_process(tmp_path, tmp_path_facto
         git(tmp_path, "init")
         forge.env |= {"PATH": f"{wrapper.parent}:{os.environ['PATH']}"}
         forge("up")
-        for fault, listings in (("pause", 0), ("kill", 1)):
+        for fault, listings in (("pause", 0), ("kill", 2)):
             calls.write_text("")
             forge("fault", fault, "worker")
             forge("fault", "restore", "--all")
-            assert calls.read_text().count(" ls-files ") == listings
+            assert calls.read_text().count(" --stage ") == listings

@@ -1,12 +1,19 @@
-"""Recognise well-known stores, and read from their commands where they keep their data. No I/O."""
+"""Recognise well-known stores, and find where a lab's services keep their data."""
 
+import os
 import re
 import shlex
 from collections.abc import Collection, Iterator, Sequence
 from itertools import pairwise
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 
+from forge.host import git_files
+from forge.host.data_folders import data_files
 from forge.host.written_files import is_scratch
+from forge.plan.data_safety.folders import is_in_state
+from forge.spec.model import EnvironmentSpec
+from forge.spec.procfile import is_application, is_named_like_a_server, runs_a_server
+from forge.spec.services import Service
 
 _STORE = re.compile(
     r"(redis|valkey|postgres|mysql|mariadb|mongo|etcd|nats|rabbitmq|kafka|zookeeper|elasticsearch|opensearch"
@@ -26,6 +33,34 @@ def store_of(image: str, command: Sequence[str]) -> str:
         names += [word for word in words if not _BEFORE_PROGRAM.fullmatch(word)][:1]
     found = next(filter(None, map(_STORE.fullmatch, names)), None)
     return found[1] if found else ""
+
+
+def is_store(service: Service) -> bool:
+    """Return True for a service such as Redis, or one called `db`, which runs no application code."""
+    if is_named_like_a_server(service.name):
+        return True
+    command = (*(service.entrypoint or ()), *service.arguments)
+    runs_a_store = store_of(service.image or "", command) or runs_a_server(service.shell_line)
+    return bool(runs_a_store) and not is_application(service.name)
+
+
+def database_files(spec: EnvironmentSpec, root: Path) -> set[Path]:
+    """Return the databases in a lab's folder and mounts. One that git holds unchanged follows the branch."""
+    places = {(root, "")} if spec.imageless else set()
+    for service in spec.services:
+        for mount in service.volumes:
+            if mount.source and not mount.read_only and not is_in_state(mount.source):
+                places.add(((root / mount.source).resolve(), mount.target))
+    found: set[Path] = set()
+    for top, target in places:
+        files = list(data_files(top, target))
+        in_git = git_files.files_below(top, ()) if files else {}
+        files = [file for file in files if not in_git.get(str(file), ("",))[0]]
+        # A server's data directory is named as a whole.
+        homes = {file.parent for file in filter(os.path.isfile, files) if not file.suffix}
+        homes -= {root, top.parent}
+        found.update(path for path in (*files, *homes) if homes.isdisjoint(path.parents))
+    return found
 
 
 def may_hold_data(mount: str, image: str, command: Sequence[str]) -> bool:

@@ -2,8 +2,8 @@
 
 import pytest
 
+from forge.app.stores import may_hold_data, saves_nothing
 from forge.fault_run.parts import part_of_workload
-from forge.fault_run.stores import may_hold_data, saves_nothing
 from forge.fault_run.workloads import Workload
 from forge.plan.faults.records import parse
 

@@ -1,0 +1,233 @@
+"""When a migration or an init script stops tests for a reset. The machine is a fake one."""
+
+import json
+import subprocess
+
+import pytest
+
+from forge.app import down
+from forge.app.retention import Retention
+from forge.app.state_cleanup import APPLIED_SCRIPTS
+from forge.host import git_files
+from tests.forge.app.edited_lab import DB, JOB, PROJECT, RESET, Project
+from tests.forge.kit.compose import write_files
+
+pytestmark = pytest.mark.usefixtures("brief_uptime")
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    return Project.made_in(tmp_path, monkeypatch)
+
+
+MIGRATE = PROJECT | JOB | {"dependsOn": ["db"]}
+RELOADER = PROJECT | {"restartOnChange": []}
+INIT = "./init:/docker-entrypoint-initdb.d"
+
+
+def down_v(project):
+    retention = Retention(deletes_declared=True)
+    down.down(project.lab, project.listener, project.cancel, request=project.request, retention=retention)
+
+
+@pytest.mark.parametrize(
+    ("name", "is_recorded"),
+    [
+        *(
+            (name, True)
+            for name in ("sql/V1__a.sql", "app/migrations/0001_initial.py", "alembic/versions/ab.py")
+        ),
+        *(
+            (name, True)
+            for name in ("db/20240131_a/migration.sql", "migrations/2_backup.sql", "db/migrate/1_a.rb")
+        ),
+        *((name, False) for name in ("alembic/env.py", "migrations/meta/_journal.json", "schema.sql")),
+        *((name, False) for name in ("backups/2024.sql", "2024-01-31-dump.sql", "api/v1/queries.sql")),
+        *((name, False) for name in ("alembic/versions/.gitkeep", "static/404.html", "tests/1.sql")),
+    ],
+)
+def test_which_files_are_recorded(project, name, is_recorded):
+    write_files(project.folder, {name: "first"})
+    project.set(ignoreEdits=["/tests"])
+    project.start(web=RELOADER)
+    project.edit(name)
+    assert project.test() == (RESET if is_recorded else "")
+
+
+@pytest.mark.parametrize(("name", "result"), [("app/page.html", RESET), ("migrations/0001.sql", "")])
+def test_spec_migrations_replaces_the_rule_of_numbered_files(project, name, result):
+    project.set(migrations=["app"])
+    project.start(web=RELOADER)
+    project.edit(name)
+    assert project.test() == result
+
+
+@pytest.mark.parametrize("field", [{"migrations": ["app"]}, {"ignoreEdits": ["/migrations"]}], ids=str)
+def test_each_field_that_the_error_names_ends_the_stop(project, field):
+    project.start(web=RELOADER)
+    project.edit("migrations/0001.sql")
+    assert project.test() == RESET
+    assert f"spec.{next(iter(field))}" in project.refusal.hint
+    project.set(**field)
+    project.declare(web=RELOADER)
+    assert project.test() != RESET
+
+
+@pytest.mark.parametrize("sources", [None, [], ["migrations"]], ids=str)
+@pytest.mark.parametrize("service", [PROJECT, PROJECT | JOB], ids=["server", "job"])
+@pytest.mark.parametrize("name", ["migrations/0001.sql", "-migrations/0001.sql"])
+def test_only_the_flag_accepts_an_edited_migration(project, service, sources, name):
+    project.start(db=DB, app=service | {"restartOnChange": sources})
+    project.edit(name)
+    assert project.test() == RESET
+    project.start_again("app")
+    assert "explain FG0945" in "".join(project.notes)
+    assert (project.test(ignores_edits=True), project.test()) == ("", RESET)
+    assert (project.test(accepts_migrations=True), project.test()) == ("", "")
+
+
+def test_the_error_lists_the_data_and_joins_no_deletion_to_the_flag(project):
+    write_files(project.folder, {"dev.sqlite3": ""})
+    project.set(volumes=[{"name": "rows"}, {"name": "files"}, {"name": "models", "keep": True}])
+    project.start(db=DB, blobs={"volumes": ["files:/a", "models:/b"]}, web=RELOADER)
+    project.edit("migrations/0001.sql")
+    project.test()
+    assert "down" not in project.refusal.hint
+    assert project.refusal.detail[1:] == (
+        "These hold data:",
+        "  service db, which `praxis-forge down -v db` empties",
+        "  service blobs, which `praxis-forge down -v blobs` empties",
+        "  dev.sqlite3, which only you can delete",
+        "A whole `praxis-forge down -v` removes all services, and deletes volume/files, volume/rows.",
+    )
+
+
+def test_the_record_lasts_as_long_as_a_kept_volume(project):
+    project.start(db=DB, migrate=MIGRATE)
+    project.down()
+    project.edit("-migrations/0001.sql")
+    project.up()
+    assert project.test() == RESET
+    down_v(project)
+    assert not (project.lab.state_dir / APPLIED_SCRIPTS).exists()
+    assert project.test() == "db migrate"
+
+
+@pytest.mark.parametrize(("file", "named"), [("dev.sqlite3", "dev.sqlite3"), ("pg/PG_VERSION", "pg")])
+def test_the_record_lasts_as_long_as_a_database_file(project, file, named):
+    project.start(web=RELOADER)
+    project.edit(file)
+    project.edit("migrations/0001.sql")
+    down_v(project)
+    assert project.test() == RESET
+    assert f"  {named}, which only you can delete" in project.refusal.detail
+    project.edit(f"-{file}")
+    assert (project.test(), project.test()) == ("web", "")
+
+
+def test_a_committed_database_does_not_keep_the_record(project):
+    write_files(project.folder, {"tests/fixture.db": "rows"})
+    for command in ("init", "add tests"):
+        subprocess.run(["git", *command.split()], cwd=project.folder, check=True, capture_output=True)
+    project.start(web=RELOADER)
+    project.edit("migrations/0001.sql")
+    down_v(project)
+    assert project.test() == "web"
+
+
+@pytest.mark.parametrize(
+    ("services", "command"),
+    [
+        ({"web": RELOADER}, "service restart web"),
+        ({"web": RELOADER, "seed": RELOADER | JOB}, "service restart web"),
+        ({"web": PROJECT | {"restartOnChange": ["."]}, "migrate": RELOADER | JOB}, "service start migrate"),
+    ],
+)
+def test_a_new_migration_stops_tests_despite_any_empty_list(project, services, command):
+    project.start(**services)
+    project.edit("migrations/0002.sql")
+    assert project.test() == command
+    project.start_again(command.split()[-1])
+    assert project.test() in ("", "web")
+
+
+def test_the_flag_accepts_a_migration_that_was_applied_by_hand(project):
+    project.start(web=RELOADER)
+    project.edit("migrations/0002.sql")
+    assert (project.test(accepts_migrations=True), project.test()) == ("", "")
+    project.edit("migrations/0002.sql", "again")
+    assert project.test() == RESET
+
+
+@pytest.mark.parametrize(
+    ("job", "result"), [({}, "service start setup"), ({"autoStart": False}, RESET)], ids=["job", "on demand"]
+)
+def test_a_server_does_not_record_what_is_left_to_a_job(project, job, result):
+    project.start(web=RELOADER, setup=PROJECT | JOB | job)
+    project.edit("migrations/0002.sql")
+    project.start_again("web")
+    project.edit("migrations/0002.sql", "again")
+    assert project.test() == result
+
+
+@pytest.mark.parametrize("job", [{"job": True}, {"job": None}], ids=["declared", "undeclared"])
+def test_a_migration_that_has_failed_can_be_corrected(project, job):
+    setup = PROJECT | job
+    project.declare(db=DB, web=RELOADER, setup=setup | {"args": ["exit", "1"]})
+    project.up()
+    project.edit("migrations/0001.sql")
+    project.declare(db=DB, web=RELOADER, setup=setup | JOB)
+    assert project.test() == "setup"
+
+
+@pytest.mark.parametrize("name", ["init/1.sql", "init/2.sql", "init/rows.csv", "-init/1.sql"])
+def test_a_restart_does_not_apply_an_init_script(project, name):
+    project.start(db={"volumes": ["rows:/data", INIT]}, web=RELOADER)
+    project.edit(name)
+    project.start_again("db")
+    project.start_again("web")
+    assert (project.test(), project.test(accepts_migrations=True), project.test()) == (RESET, "", "")
+
+
+def test_a_first_init_script_needs_a_reset_unless_its_database_is_new(project):
+    project.start(db=DB)
+    project.declare(db=DB, pg={"volumes": ["./schema.sql:/docker-entrypoint-initdb.d/a.sql"]})
+    assert project.test() == "pg"
+    project.declare(**project.services | {"db": {"volumes": ["rows:/data", INIT]}})
+    assert project.test() == RESET
+
+
+def test_an_inline_init_script_is_recorded_without_a_fast_hash(project):
+    def db(password):
+        return DB | {"files": [{"target": "/docker-entrypoint-initdb.d/a.sql", "content": password}]}
+
+    project.start(db=db("first"))
+    assert (
+        git_files.blob_id(project.folder / "schema.sql")
+        not in (project.lab.state_dir / APPLIED_SCRIPTS).read_text()
+    )
+    assert project.test() == ""
+    project.declare(db=db("second"))
+    assert project.test() == RESET
+
+
+def test_a_record_by_service_is_carried_over(project):
+    project.start(db={"volumes": ["rows:/data", INIT]}, migrate=MIGRATE | {"restartOnChange": []})
+    digest = git_files.blob_id(project.folder / "init/1.sql")
+    by_service = {
+        "db": {"stores": ["db"], "files": {"init/1.sql": digest}, "tried": {}},
+        "migrate": {"stores": ["db"], "files": {}, "tried": {"migrations/0001.sql": digest}},
+    }
+    (project.lab.state_dir / APPLIED_SCRIPTS).write_text(json.dumps({"": by_service}))
+    project.edit("init/1.sql")
+    project.edit("migrations/0001.sql")
+    assert project.test() == RESET
+    assert project.refusal.why.startswith("init/1.sql, migrations/0001.sql changed")
+
+
+def test_a_server_that_started_without_a_record_has_run_the_older_migrations(project):
+    project.start(web=RELOADER)
+    (project.lab.state_dir / APPLIED_SCRIPTS).unlink()
+    assert project.test() == ""
+    project.edit("migrations/0001.sql")
+    assert project.test() == RESET
