@@ -240,6 +240,8 @@ class Timeline:
         the connection.
         """
         names = {fault.name for fault in faults}
+        for name in names & self._watches.keys():
+            self._watches[name].close()
         for span in {span.name: span for span in self.faults() if span.name in names}.values():
             is_noted = any(one.text == span.spared_client and one.at >= span.at for one in self.events)
             if not span.spared_client or is_noted:
@@ -247,8 +249,6 @@ class Timeline:
             has_traffic = bool(self.requests_since(span.at))
             # Only Linux shows whether a connection was used.
             may_be_used = (span.name, span.at) in self._bypassed or sys.platform != "linux"
-            if watch := self._watches.get(span.name):
-                may_be_used |= watch.has_closed_one()
             if has_traffic or has_failed or may_be_used:
                 self.events.append(TimelineEvent(time.time(), NOTE, span.spared_client))
                 self.warn("" if has_traffic else span.spared_client)

@@ -5,9 +5,13 @@ also lists the new connections of other programs, such as a client that the test
 for a minute.
 """
 
+import fcntl
+import os
 import socket
 import struct
 import sys
+import threading
+import weakref
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 
@@ -17,13 +21,15 @@ from forge.threads import IMPORT_LOCK
 
 type _Ends = tuple[Endpoint, Endpoint]
 _DATA_PACKETS = struct.Struct("=156xI")  # tcpi_data_segs_out of Linux's tcp_info
+_POLL_S = 0.01
+"""The longest delay of a connection's end, once the test has closed it."""
 
 
 class SentData(Frozen):
     """Where data from this machine has gone.
 
     Attributes:
-        by_this_process: The servers to which this process has sent data, on a connection that is still open.
+        by_this_process: The servers to which this process has sent data on an older or an open connection.
         new: Both ends of each other new connection on localhost or from it. Any program may have made it.
     """
 
@@ -42,6 +48,13 @@ class SendWatch:
         self.table = read_socket_table()
         self._known = _connections(self.table)
         self._packets = _data_packets()
+        self._at_close: dict[_Ends, int] = {}
+        self._ended = threading.Event()
+        weakref.finalize(self, self._ended.set)
+        if held := list(_hold_connections()):
+            threading.Thread(
+                target=_count_at_close, args=(held, self._at_close, self._ended), daemon=True
+            ).start()
 
     @contextmanager
     def looking_away(self) -> Iterator[None]:
@@ -52,12 +65,13 @@ class SendWatch:
         finally:
             self._known |= _connections(read_socket_table()) - before
 
-    def has_closed_one(self) -> bool:
-        """Whether this process has closed an older connection, whose packets can no longer be counted."""
-        return bool(self._packets.keys() - _data_packets().keys())
+    def close(self) -> None:
+        """Release the older connections, because the fault has ended."""
+        self._ended.set()
 
     def read(self) -> SentData:
-        packets = _data_packets()
+        packets = dict(_data_packets())
+        packets = self._at_close | packets
         sent = {ends[1] for ends, count in packets.items() if count > self._packets.get(ends, 0)}
         new: set[Endpoint] = set()
         for ends in _connections(read_socket_table()) - self._known - set(map(frozenset, packets)):
@@ -71,19 +85,62 @@ def _connections(table: SocketTable | None) -> set[frozenset[Endpoint]]:
     return set(map(frozenset, table.open | table.closed)) if table else set()
 
 
-def _data_packets() -> Mapping[_Ends, int]:
-    """Return how many packets with data each TCP connection of this process has sent. Only Linux tells."""
+def _own_sockets() -> list[tuple[_Ends, int, socket.AddressFamily]]:
+    """Return the ends, descriptor and family of this process's TCP connections. Only Linux counts packets."""
     if sys.platform != "linux":
-        return {}
+        return []
     with IMPORT_LOCK:
         import psutil
 
-    counts = {}
+    found = []
     for one in psutil.Process().net_connections("tcp"):
         if one.raddr:
-            with suppress(OSError, struct.error):  # another thread has closed the socket
-                counts[endpoint_of(*one.laddr), endpoint_of(*one.raddr)] = _packets_of(one.fd, one.family)
+            found.append(((endpoint_of(*one.laddr), endpoint_of(*one.raddr)), one.fd, one.family))
+    return found
+
+
+def _data_packets() -> Mapping[_Ends, int]:
+    """Return how many packets with data each TCP connection of this process has sent."""
+    counts = {}
+    for ends, descriptor, family in _own_sockets():
+        with suppress(OSError, struct.error):  # another thread has closed the socket
+            counts[ends] = _packets_of(descriptor, family)
     return counts
+
+
+class _Held(Frozen):
+    """A connection with a second descriptor, because the kernel drops its counters with the last one."""
+
+    ends: _Ends
+    family: socket.AddressFamily
+    original: int
+    copy: int
+
+    def is_closed(self) -> bool:
+        try:
+            return not os.path.sameopenfile(self.original, self.copy)
+        except OSError:
+            return True
+
+
+def _hold_connections() -> Iterator[_Held]:
+    for ends, descriptor, family in _own_sockets():
+        with suppress(OSError):
+            # The copy gets a higher number, so that another watch finds the original first.
+            yield _Held(
+                ends, family, descriptor, fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, descriptor + 1)
+            )
+
+
+def _count_at_close(held: list[_Held], counts: dict[_Ends, int], ended: threading.Event) -> None:
+    """Note each connection's packets as the test closes it, and then let it end."""
+    while held:
+        is_last = ended.wait(_POLL_S)
+        for one in [one for one in held if is_last or one.is_closed()]:
+            with suppress(OSError, struct.error):
+                counts[one.ends] = _packets_of(one.copy, one.family)
+            os.close(one.copy)
+            held.remove(one)
 
 
 def _packets_of(descriptor: int, family: socket.AddressFamily) -> int:

@@ -84,7 +84,7 @@ def test_one_block_covers_all_services(project):
     [
         ("tests/kit.py", ""),
         ("README.md", ""),
-        ("docs/openapi.yaml", "web"),
+        ("spec/openapi.yaml", "web"),
         ("-schema.sql", "web worker"),
         ("migrations/0002.sql", "migrate web"),
         ("app/seed.py", "service start seed"),

@@ -243,11 +243,18 @@ def test_a_block_fails_if_the_test_has_sent_data_past_its_fault(lab, way):
     assert lab.fault.active() == ()
 
 
-def test_a_connection_that_was_closed_during_the_fault_gets_a_warning(lab, caplog):
+def test_a_block_fails_if_a_connection_has_carried_data_and_closed_in_it(lab):
     held = connect(tuple(lab.address("db")))
-    with lab.fault.partition("db"), held:
+    with pytest.raises(NothingDropped, match="undecided"), lab.fault.partition("db"), held:
         round_trip_s(held)
-    assert "not affected" in caplog.text
+
+
+def test_a_block_passes_if_a_connection_has_only_closed_in_it(lab, caplog):
+    held = connect(tuple(lab.address("db")))
+    round_trip_s(held)
+    with lab.fault.partition("db"):
+        held.close()
+    assert "not affected" not in caplog.text
 
 
 def test_a_test_that_has_only_seeded_the_target_passes(lab, caplog):
