@@ -9,6 +9,3 @@ include:
   - compose.yaml
 spec:
   wait: true  # `up` fails unless everything becomes ready
-  services:
-    - name: balancer
-      restartOnChange: [nginx.conf]

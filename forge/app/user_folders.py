@@ -119,7 +119,9 @@ def _rejection(who: str, shared: Sequence[_Sharing], advice: str) -> UsageError:
     by_source = {one.source: str(one) for one in shared}
     what = f"{who} is using {', '.join(by_source)}"
     why = "\n".join(by_source.values())
-    return UsageError(FOLDER_IN_USE, what, why=why, hint=f"{advice}; {_IF_SAFE}", changed=False)
+    # With `sharedFolders`, a test would change the other program's database.
+    hint = advice if any(map(_is_data, shared)) else f"{advice}; {_IF_SAFE}"
+    return UsageError(FOLDER_IN_USE, what, why=why, hint=hint, changed=False)
 
 
 def _mounts_to_start(prepared: PreparedPlan, *, restarts_all: bool) -> Iterator[tuple[str, str, Path]]:

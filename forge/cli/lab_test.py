@@ -41,6 +41,7 @@ from forge.plan.values import Phase, Plan
 from forge.spec.lifetime import Lifetime
 from forge.spec.problems import ConfigErrors
 from forge.state.store import FILE as STATE_FILE
+from forge.state.tested import was_started_by_tests
 from forge.testing.old_code import OldCodeGuard
 from forge.testing.processes import await_listening
 from forge.testing.sharing import SharedLab
@@ -146,7 +147,15 @@ class LabTest(Frozen):
                 return one_offs.start_needs(self.lab, self.command.service, listener, stop, options, "test")
             return up(self.lab, listener, stop, options, TEST if keep_data else UP)
 
-        run_plan("up", self.console, bring_up, cancel=cancel, detail=Detail.BEFORE_COMMAND)
+        is_temporary = was_started_by_tests(self.lab.state_dir)
+        run_plan(
+            "up",
+            self.console,
+            bring_up,
+            cancel=cancel,
+            detail=Detail.BEFORE_COMMAND,
+            is_temporary=is_temporary,
+        )
 
     def _run_command(self, cancel: SignalCancel) -> int:
         with tempfile.TemporaryDirectory(prefix="praxis-forge-test-") as private:

@@ -32,11 +32,12 @@ def run_plan(
     cancel: SignalCancel | None = None,
     dry_run: bool = False,
     detail: Detail = Detail.NORMAL,
+    is_temporary: bool = False,
 ) -> None:
     """Call a function that plans and applies changes, such as `up`, and print its progress and outcome.
 
-    *if_nothing* is printed if *call* returns None. Raises Exit if an action failed or a signal interrupted
-    the run.
+    *if_nothing* is printed if *call* returns None. *is_temporary* says that the caller will remove the lab.
+    Raises Exit if an action failed or a signal interrupted the run.
     """
     started = time.monotonic()
     progress = ProgressDisplay(console, detail)
@@ -69,7 +70,8 @@ def run_plan(
     if is_outdated and not outcome.failed and not console.is_json:
         console.note("stopped waiting, because a file was saved")
         return
-    _print_outcome(verb, plan, outcome, time.monotonic() - started, console, detail, stop.signal_number)
+    took = time.monotonic() - started
+    _print_outcome(verb, plan, outcome, took, console, detail, stop.signal_number, is_temporary=is_temporary)
 
 
 def show_plan(
@@ -106,6 +108,8 @@ def _print_outcome(
     console: Console,
     detail: Detail,
     signal_number: int,
+    *,
+    is_temporary: bool,
 ) -> None:
     """Print the summary and any errors. Raises Exit if the run is incomplete."""
     data = {"plan": plan_json(plan), "outcome": outcome_json(outcome, took)}
@@ -129,7 +133,8 @@ def _print_outcome(
                 error.changed = None  # the last line says what the run as a whole has changed
             console.text_error(error)
         advice = system_of(console.lab).wording.after_failed_run if console.lab else ""
-        console.progress(console.hint(advice or _resume_hint(verb, outcome)))
+        if not is_temporary:
+            console.progress(console.hint(advice or _resume_hint(verb, outcome)))
     raise Exit(_exit_code(outcome, signal_number))
 
 

@@ -136,7 +136,7 @@ def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab, command: str = "swe
     The code is FG0874 if the plan may destroy data. It is FG0843 if a service would write to a folder that
     holds the data of another running lab or Compose project.
     """
-    DeletionPolicy("fault sweep").admit(prepared.plan)
+    DeletionPolicy(f"fault {command}").admit(prepared.plan)
     rejection = folder_in_use(prepared, lambda _: None, restarts_all=True)
     if rejection is not None:
         raise rejection

@@ -45,6 +45,7 @@ def report_forced_end(service: Key, how: str, note: Callable[[str], None]) -> No
             WarningNote(
                 f"{service} {how}, and may have lost work; "
                 "if a script starts its program, put `exec` before that, so that it gets the signal; "
+                "if it waits for its clients, as PostgreSQL does, set `stopSignal: SIGINT`; "
                 "if it needs more time to stop, raise its `stopGracePeriod`, or Compose's `stop_grace_period`"
             )
         )

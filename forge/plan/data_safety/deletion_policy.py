@@ -162,4 +162,4 @@ class DeletionPolicy(Frozen):
 
     def _hint(self, needs_flag: bool) -> str:
         command = f"{self.up_command} {FLAG}" if needs_flag else self.up_command
-        return f"undo the edit, or accept the loss with `{command}`"
+        return f"if an edit has caused this, undo it; or accept the loss with `{command}`"

@@ -57,8 +57,9 @@ def test_each_kind_of_start_is_refused(lab, verb):
 def test_data_is_shared_only_on_request(lab, name, fields):
     write_files(lab.folder, {f"files/{name}": ""})
     other_writes(lab, **fields)
-    with pytest.raises(UsageError, match="FG0843"):
+    with pytest.raises(UsageError, match="FG0843") as refusal:
         lab.up()
+    assert ("sharedFolders" in refusal.value.hint) == ("project" in fields)
     lab.write(file(DB) + "  sharedFolders: [./files]\n")
     assert (lab.up()[1].is_complete, lab.notes) == (True, [])
 

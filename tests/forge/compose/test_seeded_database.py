@@ -57,7 +57,8 @@ def test_only_up_repeats_a_job(shop, monkeypatch):
     assert starts(shop, "create", "seed", "web") == before
 
     request = f"--command=docker exec {shop.folder.name}-db psql -U postgres -c 'table items'"
-    rows, done = sweep_rows(shop, *QUICK, request, "kill:db")
+    assert "the settings of seed" in shop("fault", "sweep", request, "kill:db", check=6).stderr
+    rows, done = sweep_rows(shop, *QUICK, request, "--ignore-edits", "kill:db")
     assert rows["kill:db"]["outcome"] == "down"
     assert starts(shop, "create", "seed", "web") == before
     assert "did not run again: create, seed" in done.stdout

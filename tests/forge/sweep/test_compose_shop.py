@@ -153,7 +153,7 @@ def test_a_running_and_edited_lab_has_the_same_rows_and_is_mended_as_the_sweep_s
         file.write_text(file.read_text() + "# edited\n")
     output, outcomes = sweep(forge, "*", "kill:*", "--url=http://balancer/", "--recovery=10s")
     assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == OUTAGES
-    assert "had changed" not in output
+    assert "old code" not in output
     forge(*re.search("To fix it, run `praxis-forge (.*)`", output)[1].split())
     # The application has no health check, so the restart may return before it listens.
     eventually(lambda: httpx.get("http://127.0.0.1:8080/", trust_env=False), lambda answer: answer.is_success)

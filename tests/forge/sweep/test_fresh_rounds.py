@@ -75,6 +75,7 @@ def test_a_sweep_reads_the_files_on_disk_and_names_the_users_folders(tmp_path):
         (tmp_path / "app/server.py").write_text(SERVER.replace("in servers:", "in servers[:1]:"))
         forge("up")
         (tmp_path / "app/server.py").write_text(SERVER)
+        forge("service", "restart", "b")  # the sweep restarts only its kill targets
         rows, done = sweep_rows(forge, *QUICK, "kill:a", "kill:proxy", "--expect=proxy")
         assert rows["kill:a"]["outcome"] == "unaffected"
         assert rows["kill:proxy"]["olderData"] == ["the whole lab, which is not restarted"]
@@ -138,9 +139,10 @@ def test_a_restart_with_data_is_graceful_and_repeats_no_job(tmp_path):
     hand_back = "trap 'echo returned >>log; exit' TERM; echo taken >>log; while :; do sleep 0.1; done"
     with proxy_lab(tmp_path) as forge:
         setup = {"name": "setup", "command": ["sh", "-c", "echo ran >>runs"], "dependsOn": ["proxy"]}
+        setup["restartOnChange"] = []
         add_services(tmp_path, setup, {"name": "worker", "command": ["sh", "-c", hand_back], "job": False})
         forge("up")
-        (tmp_path / "edit").touch()  # so the worker also restarts before the first round
+        (tmp_path / "edit.py").touch()  # so the worker also restarts before the first round
         _, done = sweep_rows(forge, *QUICK, "pause:b", "--restart")
         assert done.returncode == 0
         assert (tmp_path / "runs").read_text().split() == ["ran"]
