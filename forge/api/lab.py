@@ -31,6 +31,7 @@ from forge.app.logs.follow import LabLogs, LogRequest
 from forge.app.monitor.monitor import Monitor
 from forge.app.retention import Retention
 from forge.app.run_options import DEFAULT_PARALLEL, DEFAULTS, RunOptions
+from forge.app.sibling_ports import note_opened
 from forge.errors import ForgeError, UsageError
 from forge.host import command
 from forge.host.ignored_folders import make_ignored_folder
@@ -103,6 +104,7 @@ class Lab:
         self, located: labs.LocatedLab, options: RunOptions = DEFAULTS, *, timeline: Timeline | None = None
     ) -> None:
         self._lab = located
+        note_opened(located)
         self._runner = timeline.runner if timeline else Runner(located, options)
         self._timeline = timeline or Timeline(self._runner)
         self._lock = threading.RLock()

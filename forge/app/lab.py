@@ -75,6 +75,7 @@ class LocatedLab(Frozen):
             not load the services that were started on demand.
         named: The services given on the command line. They are loaded even if their Compose profile is
             inactive.
+        retagged: The images that this command gives a tag of the lab's own, besides the saved ones.
     """
 
     config: Path
@@ -83,6 +84,7 @@ class LocatedLab(Frozen):
     on_read: Callable[[Path], None] = field(default=lambda _: None, compare=False, repr=False)
     is_for_teardown: bool = False
     named: tuple[str, ...] = ()
+    retagged: tuple[str, ...] = ()
 
     @property
     def root(self) -> Path:
@@ -159,6 +161,7 @@ class LocatedLab(Frozen):
             read_compose=read_compose,
             choice=ComposeChoice(overrides.compose, on_demand),
             is_for_teardown=self.is_for_teardown,
+            recorded_name=overrides.derived.name if overrides.derived else "",
         )
         if self.options.compose != NO_FLAGS and not loaded.compose_projects:
             what = f"{as_arguments(overrides.compose)[0]} needs a lab that includes a Compose file"
@@ -170,7 +173,7 @@ class LocatedLab(Frozen):
             if value is not None and name not in declared:
                 hint = did_you_mean(name, declared) if declared else f"declare it: inputs: [{{name: {name}}}]"
                 raise UsageError("FG0134", f"--set {name}: not in spec.inputs", hint=hint, changed=False)
-        return loaded
+        return loaded.with_own_tags(overrides.retagged) if overrides.retagged else loaded
 
     def compose_environ(self, overrides: Overrides) -> dict[str, str]:
         """Return the variables with which Compose reads the lab's files."""
@@ -194,7 +197,12 @@ class LocatedLab(Frozen):
             )
         name = self.options.name or saved.name
         return Overrides(
-            name=name, inputs=inputs, compose=compose, on_demand=saved.on_demand, derived=saved.derived
+            name=name,
+            inputs=inputs,
+            compose=compose,
+            on_demand=saved.on_demand,
+            derived=saved.derived,
+            retagged=tuple(sorted({*saved.retagged, *self.retagged})),
         )
 
     def _relative(self, paths: tuple[str, ...]) -> tuple[str, ...]:
@@ -219,10 +227,8 @@ class LocatedLab(Frozen):
         overrides.volume_names = saved.volume_names | volume_names
         is_chosen = overrides.compose != NO_FLAGS
         project = loaded.compose_name
-        is_named_by_compose = (
-            project and not overrides.name and loaded.source.is_from_compose(("metadata", "name"))
-        )
-        if is_named_by_compose and not (saved.derived and saved.derived.project):
+        is_derived = not overrides.name and loaded.source.is_from_compose(("metadata", "name"))
+        if is_derived and not (saved.derived and saved.derived.project):
             only_project = "" if is_chosen or len(loaded.compose_projects) > 1 else project
             overrides.derived = DerivedName(
                 name=loaded.environment.metadata.name, project=only_project, folder=self.root.name

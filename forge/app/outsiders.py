@@ -18,6 +18,7 @@ from functools import cache, cached_property
 
 from forge.app.faults.entrances import Endpoint, SocketTable, read_socket_table
 from forge.app.lab import LocatedLab, open_host
+from forge.app.sibling_ports import sibling_ports
 from forge.errors import ForgeError, Unhealthy
 from forge.plan.network.listeners import Listener, OutsiderUse, is_test_misled
 from forge.spec.services import Service
@@ -96,23 +97,29 @@ class OutsiderWatch:
     def look(self) -> list[str]:
         """Return a message for each service whose localhost port may have led the test elsewhere.
 
-        That happens if an unrelated program listens on the port and has had a client. The connections that
-        count are those that are open, or were made since the last call.
+        That happens if an unrelated program listens on the port and has had a client, or if this process
+        has dialled another lab of the project. The connections that count are those that are open, or were
+        made since the last call.
         """
         held = self.held_ports()
-        if not held:
+        siblings = sibling_ports(self._lab)
+        if not held and not siblings:
             self._table = None
             return []
         since = self._looked_at
         self._looked_at = time.monotonic()
         dialled = _open_ports() | {port for port, at in _dial_times().copy().items() if at >= since}
-        table = read_socket_table()
+        found = [
+            f"localhost:{port} led to the lab {siblings[port]}, and not to this one (use `lab.address(NAME)`)"
+            for port in sorted(siblings.keys() & dialled)
+        ]
+        table = read_socket_table() if held else None
         if table is None:
-            return []
+            self._table = None
+            return found
         before = self._table or table
         closed = _local_ports(table.closed - before.closed - before.open)
         self._table = table
-        found = []
         for name, listener in held:
             if any(listener.address in ends for ends in table.open | table.closed):
                 self._used.add(name)

@@ -28,7 +28,7 @@ def find_procfile(lab: LocatedLab, note: Callable[[str], None] = lambda _: None)
 
 
 def lab_from_procfile(
-    lab: LocatedLab, name: str, file: str = PROCFILE, note: Callable[[str], None] = lambda _: None
+    lab: LocatedLab, file: str = PROCFILE, note: Callable[[str], None] = lambda _: None
 ) -> str:
     """Check the Procfile, and return the text of a forge.yaml that includes it. Raises ForgeError."""
     files = LabFiles(lab.root, lab.state_dir)
@@ -45,4 +45,4 @@ def lab_from_procfile(
     commands = {service: line.command for service, line in procfile_lines(text, file).items()}
     if order := order_note(procfile_services(commands, DEFAULT_PORT, None)):
         note(order)
-    return procfile_starter(name, file)
+    return procfile_starter(file)

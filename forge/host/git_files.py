@@ -22,6 +22,11 @@ def repository_of(folder: Path) -> Path | None:
     return Path(top).resolve() if top else None
 
 
+def common_folder(repository: Path) -> Path:
+    """Return the `.git` folder that all worktrees of a repository share."""
+    return (repository / _git(repository, "rev-parse", "--git-common-dir").removesuffix("\n")).resolve()
+
+
 def sees(folder: Path) -> bool:
     """Return True if a folder lies in a working tree, and git does not ignore it as a whole."""
     repository = repository_of(folder)

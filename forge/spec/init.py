@@ -105,6 +105,7 @@ spec:
 
 _FROM_PROCFILE = """\
 # A lab for praxis-forge, with the processes of the Procfile. They run in this folder.
+# The lab is named after the folder, so each worktree has its own.
 #
 #   praxis-forge up         start them
 #   praxis-forge logs       show their output
@@ -112,9 +113,9 @@ _FROM_PROCFILE = """\
 """
 
 
-def procfile_starter(name: str, file: str) -> str:
+def procfile_starter(file: str) -> str:
     """Return a forge.yaml that includes the Procfile beside it."""
-    header = {"apiVersion": API_VERSION, "kind": "Environment", "metadata": {"name": name}}
+    header = {"apiVersion": API_VERSION, "kind": "Environment"}
     entry = file if is_procfile_name(file) else {"procfile": file}
     return _FROM_PROCFILE + yaml_text({**header, "include": [entry], "spec": {"wait": True}})
 

@@ -4,7 +4,7 @@ Loading changes nothing on disk, and its errors mask the values that may be secr
 """
 
 import hashlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import field, replace
 from pathlib import Path
 
@@ -15,7 +15,7 @@ from forge.spec.compose.choice import NO_CHOICE, ComposeChoice
 from forge.spec.compose.project import ComposeReader, ProjectIdentity
 from forge.spec.compose.sources import DEFAULT_FILES, is_compose_file
 from forge.spec.files import Files, FolderFiles, NoFiles
-from forge.spec.images import drop_unwanted_images
+from forge.spec.images import drop_unwanted_images, qualify
 from forge.spec.inputs import retype_rejected, substitute_in_path, substitute_inputs
 from forge.spec.model import Environment
 from forge.spec.parser.compose import compose
@@ -25,7 +25,7 @@ from forge.spec.parser.pasted import paste_problem
 from forge.spec.parser.text import MAX_BYTES, decode, lines_of
 from forge.spec.port_ranges import expand_port_ranges
 from forge.spec.problems import STATUS_PATCH, ConfigErrors, Excerpt, Problem, Severity, by_place
-from forge.spec.procfile import PROCFILES
+from forge.spec.procfile import PROCFILES, name_of_folder
 from forge.spec.redaction.excerpts import unparsed_excerpt
 from forge.spec.reuse.errors import ReuseError
 from forge.spec.reuse.expand import expand, uses_reuse
@@ -98,6 +98,28 @@ class Loaded(Frozen):
                 protected.add(volume.name)
         return protected
 
+    def with_own_tags(self, images: Collection[str]) -> Loaded:
+        """Return the lab with its name appended to the tags of these built images, also in its services."""
+        spec, lab = self.environment.spec, self.environment.metadata.name
+        tags = {}
+        for image in spec.images:
+            if image.name in images and image.build is not None and not image.load:
+                has_tag = ":" in image.name.rpartition("/")[2]
+                tags[qualify(image.name)] = f"{image.name}{'-' if has_tag else ':'}{lab}"
+        renamed = {
+            "images": tuple(
+                one.model_copy(update={"name": tags.get(qualify(one.name), one.name)}) for one in spec.images
+            ),
+            "services": tuple(
+                one.model_copy(update={"image": tags.get(qualify(one.image), one.image)})
+                if one.image
+                else one
+                for one in spec.services
+            ),
+        }
+        environment = self.environment.model_copy(update={"spec": spec.model_copy(update=renamed)})
+        return replace(self, environment=environment)
+
     @property
     def private_inputs(self) -> dict[str, str]:
         """The values of the inputs and Compose variables in use, except inputs with `secret: false`."""
@@ -114,15 +136,18 @@ def load(
     read_compose: ComposeReader | None = None,
     choice: ComposeChoice = NO_CHOICE,
     is_for_teardown: bool = False,
+    recorded_name: str = "",
 ) -> Loaded:
     """Load and validate the file at *path*.
 
     `environ` supplies inputs (none by default). `files` supplies referenced files (the disk by default).
     `name` replaces metadata.name and the cluster prefix. `read_compose` reads included Compose files.
+    `recorded_name` is the name that an earlier run gave a Procfile's lab, whose forge.yaml states none.
     Raises ConfigErrors with every problem, including an unreadable file.
     """
     data = _read(path)
     files = files or FolderFiles(path.parent.resolve())
+    derived = recorded_name or name_of_folder(path.resolve().parent.name)
     return load_bytes(
         data,
         str(path),
@@ -132,10 +157,11 @@ def load(
         read_compose=read_compose,
         choice=choice,
         is_for_teardown=is_for_teardown,
+        derived_name=derived,
     )
 
 
-def load_bytes(
+def load_bytes(  # noqa: PLR0913 - independent options
     data: bytes,
     file: str = "forge.yaml",
     environ: Mapping[str, str] | None = None,
@@ -145,6 +171,7 @@ def load_bytes(
     read_compose: ComposeReader | None = None,
     choice: ComposeChoice = NO_CHOICE,
     is_for_teardown: bool = False,
+    derived_name: str = "lab",
 ) -> Loaded:
     """Load and validate the content of a forge.yaml, which messages call *file*.
 
@@ -157,6 +184,7 @@ def load_bytes(
     drop_unwanted_images(root)
     ignore_skipped_paths(root)
     expand_port_ranges(root)
+    _name_after_folder(root, documents, derived_name)
     if name is not None:
         _rename(root, name)
     main = documents[""]
@@ -255,6 +283,15 @@ def _substitute_early(
     except ValueError as error:
         (wrong,) = error.args
         raise ReuseError(wrong.code, wrong.message, scalar.span, wrong.help) from None
+
+
+def _name_after_folder(root: Node, documents: Mapping[str, Document], name: str) -> None:
+    """Give a name to a lab that includes a Procfile and states none, so that each worktree has its own."""
+    spans = [document.root.span for document in documents.values() if document.root.span.is_compose]
+    if spans and isinstance(root, MapNode) and "metadata" not in root.entries:
+        value = ScalarNode(spans[0], name, plain=False, text=name)
+        root.entries["metadata"] = MapNode(spans[0], {"name": value}, {"name": spans[0]})
+        root.keys["metadata"] = spans[0]
 
 
 def _rename(root: Node, name: str) -> None:

@@ -8,6 +8,7 @@ A Procfile states no order, so there are three kinds of lines:
   fails is tried again for some time.
 """
 
+import hashlib
 import re
 from typing import Any, NamedTuple
 
@@ -21,6 +22,7 @@ PROCFILES = ("Procfile.dev", PROCFILE)
 ENV_FILE = ".env"
 DEFAULT_PORT = 5000
 _PORT_STEP = 100
+_MAX_NAME = 32
 _RELEASE = "release"
 _APPLICATION = frozenset({"web", "worker", "clock", "jobs", "sidekiq", "celery"})
 _SERVER_NAMES = frozenset(
@@ -51,6 +53,15 @@ class Line(NamedTuple):
 def is_procfile_name(name: str) -> bool:
     """Whether a file is called like `Procfile`, `Procfile.dev` or `dev.procfile`."""
     return PROCFILE.lower() in name.lower() and not name.endswith((".yaml", ".yml", ".json"))
+
+
+def name_of_folder(folder: str) -> str:
+    """Return a lab's name for a folder. A shortened one ends in a hash, to keep worktrees apart."""
+    name = re.sub(r"[^a-z0-9]+", "-", folder.lower()).strip("-")
+    if name and len(name) <= _MAX_NAME:
+        return name
+    digest = hashlib.sha256(folder.encode(errors="replace")).hexdigest()[:6]
+    return f"{name[: _MAX_NAME - 7].rstrip('-') or 'lab'}-{digest}"
 
 
 def procfile_services(

@@ -25,7 +25,7 @@ BEFORE_TESTS_FILE = "secrets/_overrides.before-tests.json"
 
 
 class DerivedName(BaseModel, defer_build=True):
-    """The name that a lab got from its Compose project. It stays as long as the lab or its data does.
+    """The name that a lab got from its Compose project or folder. It stays while the lab or its data does.
 
     Attributes:
         project, folder: The names of the project and the lab's folder then. The project's is empty if flags
@@ -49,7 +49,8 @@ class Overrides(BaseModel, defer_build=True):
         is_project_chosen: True if `project` came from a command with Compose flags. A command without them
             means the default project.
         volume_names: For each volume of the lab, the names under which Docker Compose would store its data.
-        derived: None unless forge.yaml leaves the lab's name to its Compose project.
+        derived: None unless forge.yaml leaves the lab's name to its Compose project or its folder.
+        retagged: The built images that have a tag of this lab's own, because another lab uses theirs.
     """
 
     name: str | None = None
@@ -60,6 +61,7 @@ class Overrides(BaseModel, defer_build=True):
     is_project_chosen: bool = False
     volume_names: dict[str, set[str]] = Field(default_factory=dict)
     derived: DerivedName | None = None
+    retagged: tuple[str, ...] = ()
 
 
 def read_overrides(state_dir: Path) -> Overrides:

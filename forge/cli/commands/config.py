@@ -138,7 +138,7 @@ def init(
             if others:
                 summary += f", with {', '.join(sorted(others))}"
         elif procfile is not None:
-            text = lab_from_procfile(lab, name, procfile, console.note)
+            text = lab_from_procfile(lab, procfile, console.note)
             files = {lab.config: with_ignored_edits(text, lab.root, [procfile]).encode()}
             summary += f", which includes {procfile}"
         elif compose_file is not None:

@@ -21,7 +21,7 @@ def names_in(folder):
 
 def written(folder, procfile, encoding="utf-8"):
     (folder / "Procfile").write_bytes(procfile.encode(encoding))
-    return lab_from_procfile(find(LabOptions(folder)), "2026")
+    return lab_from_procfile(find(LabOptions(folder)))
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

@@ -1,5 +1,7 @@
 """`test` on a Compose project with builds, on a real engine."""
 
+import json
+
 import pytest
 
 from tests.forge.kit.compose import BOX, write_files
@@ -86,3 +88,57 @@ volumes: {data: }"""
     assert "POSTGRES_PASSWORD" not in project("up").stderr
     write_files(project.folder, {"compose.yaml": compose % "second"})
     assert "reads POSTGRES_PASSWORD only while its data is empty" in project("plan").stderr
+
+
+def test_a_copy_builds_under_a_tag_of_its_own(project):
+    compose = f"services: {{web: {{build: ., image: '{project.folder.name}:dev'}}}}"
+    dockerfile = f"FROM {BOX}\nARG PAGE\nRUN echo $PAGE >/page\n"
+    compose = compose.replace("build: .", "build: {context: ., args: {PAGE: '${PAGE:-mine}'}}")
+    write_files(project.folder, {"compose.yaml": compose, "Dockerfile": dockerfile})
+    project("up")
+    copy = ("--name", f"{project.folder.name}-copy", "--set", "PAGE=copy")
+    page = ("docker", "exec", f"{copy[1]}-web", "cat", "/page")
+    assert project("test", *copy, "--", *page).stdout == "copy\n"
+    project("status")
+    project("plan", "--detailed-exitcode")
+
+
+def test_a_copy_does_not_replace_a_base_image_with_other_files(project):
+    base = f"{project.folder.name}-base:dev"
+    services = {"base": {"build": "base", "image": base}, "web": {"build": "web"}}
+    files = {
+        "base/Dockerfile": f"FROM {BOX}\nCOPY page /\n",
+        "web/Dockerfile": f"FROM {base}\n",
+        "base/page": "1",
+    }
+    write_files(project.folder, files | {"compose.yaml": json.dumps({"services": services})})
+    project("up")
+    copy = ("test", "--name", f"{project.folder.name}-copy", "--", "true")
+    project(*copy)
+    project("status")
+    write_files(project.folder, {"base/page": "2"})
+    assert "FG0797" in project(*copy, check=2).stderr
+
+
+def test_a_restart_repeats_a_job_only_for_its_own_files(project):
+    def job(script):
+        return {"build": ".", "command": f"sh /app/{script}", "volumes": ["./runs:/runs"]}
+
+    done = {"condition": "service_completed_successfully"}
+    web = {"build": ".", "depends_on": {"migrate": done, "seed": done}}
+    services = {"migrate": job("migrate.sh"), "seed": job("seed.sh"), "web": web}
+    files = {f"{name}.sh": f"echo {name} >>/runs/log\n" for name in ("migrate", "seed")}
+    files |= {
+        "Dockerfile": f"FROM {BOX}\nCOPY . /app\n",
+        ".dockerignore": "runs",
+        "runs/log": "",
+        "view.py": "1",
+    }
+    write_files(project.folder, files | {"compose.yaml": json.dumps({"services": services})})
+    project("up")
+    for edit, repeated in [("view.py", ""), ("migrations/1.sql", "migrate\n"), ("seed.sh", "seed\n")]:
+        for command in (("service", "restart", "web"), ("run", "--rm", "web", "true")):
+            name = edit.replace("1.sql", f"{len(command)}.sql")
+            write_files(project.folder, {name: f"{files.get(name, '')}# {command}", "runs/log": ""})
+            project(*command)
+            assert (project.folder / "runs/log").read_text() == repeated, (name, command)
