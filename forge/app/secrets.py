@@ -1,7 +1,7 @@
 """Build the one set of secrets that every output masks, from a lab's files, state and clusters."""
 
 import base64
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 
@@ -123,6 +123,17 @@ def all_secrets(lab: LocatedLab, *, skip_unreachable: bool = False) -> KnownValu
         for cluster in (key.name for key in state.resources if key.traits.is_cluster):
             add_cluster_secrets(known, adapters.kube(cluster), namespaces(adapters, state, cluster))
     return known
+
+
+def reason_mask(lab: LocatedLab) -> Callable[[str], str]:
+    """Return the mask for the reasons in `status`, which quote resources' messages and health checks.
+
+    `status` must work on a broken lab. If the set cannot be built, only the patterns apply.
+    """
+    known = KnownValues()
+    with suppress(ForgeError):
+        known = all_secrets(lab, skip_unreachable=True)
+    return known.redactor(only_secret=True).text
 
 
 def add_running_clusters(known: KnownValues, state: State, adapters: LabAdapters) -> None:

@@ -12,6 +12,7 @@ from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.reconcile.desired import Note, load_desired_state
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
+from forge.app.secrets import reason_mask
 from forge.errors import ForgeError, UsageError
 from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
@@ -138,7 +139,11 @@ def status(
 
     results = parallel_map(of_cluster, list(records), _MAX_WORKERS)
     held = {fault.uid: f"by {fault}" for fault in state.faults if fault.uid}
-    return tuple(_mark_faulted(line, held) for lines in results for line in lines)
+    found = tuple(_mark_faulted(line, held) for lines in results for line in lines)
+    if not any(line.reason for line in found):
+        return found
+    mask = reason_mask(lab)
+    return tuple(replace(line, reason=mask(line.reason)) for line in found)
 
 
 def _mark_faulted(line: ObjectStatus, held: Mapping[str, str]) -> ObjectStatus:

@@ -25,6 +25,7 @@ from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.readiness.states import Verdict, not_judged
 from forge.plan.reports.status import (
+    Health,
     HealthReport,
     LabStatus,
     ResourceStatus,
@@ -319,6 +320,17 @@ def _judge_services(
 
     running = [k for k in desired if k.kind == "service" and k in live and live[k].phase is Phase.RUNNING]
     return dict(zip(running, parallel_map(health, running, _WORKERS), strict=True))
+
+
+def masked(lab: LocatedLab, found: LabStatus) -> LabStatus:
+    """Return the status without secrets. A healthy lab's rows quote nothing, so its secrets are not read."""
+    if not any(row.health is Health.UNHEALTHY or row.remarks for row in found.rows):
+        return found
+    with IMPORT_LOCK:
+        from forge.app.secrets import reason_mask
+
+    mask = reason_mask(lab)
+    return replace(found, rows=tuple(row.with_reasons(mask) for row in found.rows))
 
 
 def only_services(found: LabStatus, names: Sequence[str]) -> LabStatus:

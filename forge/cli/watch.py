@@ -15,7 +15,7 @@ from typer import Exit
 
 from forge.app.lab import LocatedLab
 from forge.app.run_options import RunListener, RunOptions
-from forge.app.status import status
+from forge.app.status import masked, status
 from forge.app.watch import LabWatcher
 from forge.cli import streams
 from forge.cli.console import Console
@@ -85,7 +85,7 @@ def watch_status(lab: LocatedLab, console: Console, *, wide: bool = False) -> No
         streams.on_reader_closed(sys.stdout, stop.set)
         while not stop.is_set():
             try:
-                found = status(lab, note_once)
+                found = masked(lab, status(lab, note_once))
             except ForgeError as error:
                 if previous != str(error):
                     console.error(error)

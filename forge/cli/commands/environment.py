@@ -321,6 +321,7 @@ def status(
     with 2 if forge.yaml is invalid.
     """
     read_ahead(flags)
+    from forge.app.status import masked
     from forge.app.status import status as use_case
     from forge.cli.status import print_status
 
@@ -329,7 +330,7 @@ def status(
             from forge.cli.watch import watch_status
 
             watch_status(lab, console, wide=wide)
-        found = use_case(lab, console.note)
+        found = masked(lab, use_case(lab, console.note))
         print_status(found, console, wide=wide)
     if found.config_error is not None:
         raise typer.Exit(found.config_error.exit_code)
@@ -357,12 +358,13 @@ def ps(
             console.result(ids, {"ids": ids})
         return
     read_ahead(flags)
-    from forge.app.status import only_services
+    from forge.app.status import masked, only_services
     from forge.app.status import status as use_case
     from forge.cli.status import print_status
 
     with session(flags, search=()) as (lab, console):
-        found = use_case(replace(lab, named=tuple(names or ())), console.note)
+        named = replace(lab, named=tuple(names or ()))
+        found = masked(named, use_case(named, console.note))
         print_status(only_services(found, names) if names else found, console)
 
 

@@ -73,6 +73,8 @@ spec:
       storage: true
       schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
 ---
+{apiVersion: example.org/v1, kind: Alert, metadata: {name: applied}}
+---
 apiVersion: v1
 kind: Pod
 metadata: {name: web}
@@ -194,6 +196,12 @@ def crossed(request, tmp_path_factory):
         forge("export", "logs", name)
         outputs[f"bundle {name}"] = read_folder(forge.folder / name)
 
+    def report_condition(status, message):
+        patch = json.dumps(
+            {"status": {"conditions": [{"type": "Ready", "status": status, "message": message}]}}
+        )
+        forge("cluster", "kubectl", "east", "--", "patch", "alert", "applied", "--type=merge", "-p", patch)
+
     def edit(old, new):
         (forge.folder / "forge.yaml").write_text((forge.folder / "forge.yaml").read_text().replace(old, new))
 
@@ -206,6 +214,13 @@ def crossed(request, tmp_path_factory):
         run("config", "config", "show", "--resolved")
         export("running")
         outputs |= through_the_api(forge, "set")
+
+        report_condition("False", f"cannot send {' '.join(canaries.values())}")
+        run("status", "status", "--wide", check=6)
+        run("status as JSON", "status", "--json", check=6)
+        run("stack status", "stack", "status", check=6)
+        assert all("cannot send" in outputs[name] for name in ("status as JSON", "stack status"))
+        report_condition("True", "")
 
         del forge.env["HOOK"]
         export("unset")
