@@ -156,7 +156,8 @@ def definition(form, lab, greeting, flavour, pasted, ignored, has_job):
         if form is Form.PROCFILE:
             files["Procfile"] = "".join(f"{name}: {line}\n" for name, line in lines.items())
             document["include"] = ["Procfile"]
-    document["spec"]["ignoreEdits"] = ignored
+    if ignored:
+        document["spec"]["ignoreEdits"] = ignored
     document["spec"]["services"] = [
         {"name": name, **fields, **pasted.get(name, {})} for name, fields in services.items()
     ]
