@@ -228,7 +228,11 @@ class Developer:
         is_new = self.lab is Lab.DOWN
         before = None if is_new else self.tables()
         code, output = self.run_test(self.forge, *flags, is_new=is_new, with_pytest=with_pytest)
-        assert is_new or self.tables() == before, "tests have changed the developer's data"
+        if not is_new:
+            after = self.tables()
+            if self.settings["pasted"]:  # the pasted lines ask tests to apply a new migration
+                after["schema"] = {name: after["schema"].get(name) for name in before["schema"]}
+            assert after == before, "tests have changed the developer's data"
         if "FG0945" in output:
             assert not is_new, "a fresh lab is refused"
             assert self.may_stop, "an edit of a test or a document stops tests"
