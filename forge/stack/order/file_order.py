@@ -45,7 +45,8 @@ class StepDependencies:
         needs = {key: {need.key for need in one.needs} for key, one in desired.items()}
         follows: dict[Key, set[Key]] = defaultdict(set)
         hosts: dict[Key, list[Key]] = defaultdict(list)
-        for link in after_links(self._spec):
+        after = list(after_links(self._spec))
+        for link in after:
             needs[self._keys[link.step]].add(self._keys[link.source])
             for key, sources in self._affected(link):
                 follows[key].update(sources)
@@ -65,13 +66,18 @@ class StepDependencies:
             else:
                 doubtful.append((key, source))
         for leaf, cluster, makers in copy_links(self._leaves):
-            key = self._keys[step_at(leaf.instance, leaf.path)]
+            step = step_at(leaf.instance, leaf.path)
+            key = self._keys[step]
             needs[key].add(Key("cluster", cluster))
             follows[key].add(Key("cluster", cluster))
             doubtful += [(key, self._keys[maker]) for maker in makers]
+            # A manifest, a chart or a command that runs before the copy may make its source too.
+            follows[key].update(one for one in self._before(step, after) if one.cluster == cluster)
         for key, source in without_cycles(needs, doubtful):
             needs[key].add(source)
-            follows[key].add(source)
+        for key, source in doubtful:
+            if source in needs[key]:
+                follows[key].add(source)
         return {key: _extended(one, needs[key], follows[key], hosts[key]) for key, one in desired.items()}
 
     def _affected(self, link: Link) -> Iterator[tuple[Key, list[Key]]]:
@@ -88,6 +94,14 @@ class StepDependencies:
                 yield key, awaited
             elif any(one.IS_PATH for leaf in leaves for one in leaf.inputs()):
                 yield key, commands  # a command may write any file
+
+    def _before(self, step: StepId, after: Sequence[Link]) -> list[Key]:
+        """Return the earlier steps of a step's stack, and those of the stacks in its `after`."""
+        found = self._stack(step)[: step.number]
+        for link in after:
+            if link.step._replace(number=step.number) == step:
+                found += self._stack(link.source)
+        return found
 
     def _stack(self, step: StepId) -> list[Key]:
         count = len(self._spec.spec.stacks[self._steps[self._keys[step]].stack].steps)

@@ -44,11 +44,11 @@ def forge(tmp_path_factory):
     forge("down")
 
 
-def write(forge, hub=(), spoke=()):
+def write(forge, hub=(), spoke=(), after=()):
     clusters = [{"name": name, "stacks": [name], "properties": {"items": [1]}} for name in ("hub", "spoke")]
     stacks = {
         "hub": {"steps": [{"type": "manifest", "path": "app.yaml"}, AVAILABLE, *hub]},
-        "spoke": {"steps": list(spoke)},
+        "spoke": {"steps": list(spoke), "after": list(after)},
     }
     images = [{"name": "app", "process": []}]
     write_lab(forge.folder, runtime={"clusterPrefix": ""}, images=images, clusters=clusters, stacks=stacks)
@@ -90,6 +90,29 @@ def test_a_command_sees_the_copy_of_an_edited_source_and_runs_once(forge):
     write(forge, [], [copy, look])
     forge("up")
     assert "its source ConfigMap join is missing in cluster hub" in forge("status").stdout
+
+
+@pytest.mark.parametrize("maker", ["step", "manifest", "awaited-stack"])
+def test_a_copy_right_after_its_source_is_current_for_the_next_command(forge, maker):
+    source = {"type": "manifest", "path": "source.yaml"}
+    copy = {"type": "configmap", "name": "copied", "from": {"cluster": "hub", "name": "source"}}
+    look = shell("kubectl get configmap/copied -ojsonpath='{.data.token} ' >>seen")
+    for token in (f"{maker}-1", f"{maker}-2"):
+        made = {
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": "source"},
+            "data": {"token": token},
+        }
+        (forge.folder / "source.yaml").write_text(json.dumps(made))
+        if maker == "step":
+            source = {"type": "configmap", "name": "source", "data": {"token": token}}
+        if maker == "awaited-stack":
+            write(forge, [source], [copy, look], after=["hub/hub"])
+        else:
+            write(forge, [source, copy, look])
+        forge("up")
+        assert seen(forge) == [token]
 
 
 def test_up_warns_of_each_step_that_does_not_stay_and_repairs_nothing(forge):
