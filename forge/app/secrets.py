@@ -12,6 +12,7 @@ from forge.app.systems import system_of
 from forge.app.workloads import unless_refused
 from forge.errors import ForgeError
 from forge.host.files import read_secret_file
+from forge.plan.applied_fields import hidden
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -138,6 +139,8 @@ def reason_mask(lab: LocatedLab) -> Callable[[str], str]:
 
 def add_running_clusters(known: KnownValues, state: State, adapters: LabAdapters) -> None:
     """Add the Secrets of the clusters that have been up and are not stopped, as far as RBAC allows."""
+    if state.secret_inputs:
+        known.was_input = lambda value: hidden(value, state.key).digest in state.secret_inputs
     used = {key.cluster for key in state.resources}
     for key, record in state.resources.items():
         is_up = record.phase is RecordPhase.CREATED
@@ -193,9 +196,11 @@ def _config_maps(pod: Object) -> Iterator[str]:
 
 def add_secret(known: KnownValues, secret: Object) -> None:
     data = secret.get("data")
-    for key, encoded in data.items() if isinstance(data, dict) else ():
+    if not isinstance(data, dict):
+        return
+    for key, encoded in data.items():
         try:
-            known.add_entry(key, base64.b64decode(encoded or ""))
+            known.add_entry(key, base64.b64decode(encoded or ""), has_siblings=len(data) > 1)
         except ValueError, TypeError:  # a manifest that the server has not checked yet
             known.add_entry(key, str(encoded).encode(errors="replace"))
 

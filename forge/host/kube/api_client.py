@@ -18,6 +18,7 @@ from kubernetes.client import ApiClient, ApiException, Configuration
 from kubernetes.config.config_exception import ConfigException
 from kubernetes.config.kube_config import KubeConfigLoader
 
+from forge.errors import ForgeError
 from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 from forge.host.kube.transport import CONNECT_TIMEOUT_S, KubectlTransport, proxy_for
 from forge.tls import client_context
@@ -69,8 +70,11 @@ class ContextApiClient(ApiClient):
 def connection_failure(error: BaseException) -> str:
     """Describe a transport error in one line, by its root cause."""
     prefix = "proxy: " if isinstance(error, urllib3.exceptions.ProxyError) else ""
-    while isinstance(error, ApiException | urllib3.exceptions.HTTPError) and error.__context__:
-        error = error.__context__
+    while isinstance(error, ApiException | urllib3.exceptions.HTTPError):
+        cause = error.__cause__ or error.__context__
+        if cause is None or isinstance(cause, ForgeError):  # the request was made while that was handled
+            break
+        error = cause
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"{prefix}the server certificate is not trusted: {error.verify_message}"
     return prefix + (str(getattr(error, "strerror", None) or error) or type(error).__name__)

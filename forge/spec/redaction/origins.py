@@ -5,7 +5,7 @@ and clusters that feed the set.
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import TYPE_CHECKING
@@ -13,7 +13,13 @@ from urllib.parse import unquote
 
 from forge.spec.parser.nodes import Path
 from forge.spec.redaction.logs import LogRedactor, credentials_in, is_heading
-from forge.spec.redaction.names import Secrecy, is_secret_name, may_select_key, names_connection_detail
+from forge.spec.redaction.names import (
+    Secrecy,
+    is_secret_name,
+    may_name_secret,
+    may_select_key,
+    names_connection_detail,
+)
 from forge.spec.redaction.shape import generated_words, looks_generated
 from forge.spec.redaction.spans import COMMAND_KEYS
 from forge.spec.redaction.values import FREE_FORM, MASK, fields_of, without_secrets
@@ -29,6 +35,8 @@ _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]*-----EN
 _PEM_BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----[A-Za-z0-9+/=\s]*")
 _URL_DELIMITER = re.compile(r"[@:/?#&%]")
 _ONE_NAME = re.compile(r"[\w.:@-]+")
+_SHORT_WORD = re.compile(r"[a-z]{1,7}")
+_SETTING = re.compile(r"""^[ \t-]*+["']?([\w.-]++)["']?[ \t:=]++["']?([^\s"']++)["',\r]*$""", re.MULTILINE)
 _IDENTIFIER_KEY = re.compile(r".*(?:image|repository|tag|digest|sha256|version|name)", re.IGNORECASE)
 _PORT_NAME = re.compile(r"(.*_|PG)?PORT", re.IGNORECASE)
 _PORT_NUMBER = re.compile(r"[0-9]{1,5}")
@@ -52,6 +60,7 @@ class KnownValues:
         public: The values of the inputs with `secret: false`, which join by no name and no shape.
         names: The lab's names, image references and folders, which every output shows whole.
         withheld: For each cluster whose Secrets could not be read, the notice that replaces its output.
+        was_input: Recognises the value that a secret input had in an earlier `up`, which a pod may still use.
     """
 
     secret: set[bytes] = field(default_factory=set)
@@ -59,6 +68,7 @@ class KnownValues:
     public: set[str] = field(default_factory=set)
     names: set[str] = field(default_factory=set)
     withheld: dict[str, str] = field(default_factory=dict)
+    was_input: Callable[[str], bool] = field(default=lambda _: False)
 
     def add_marked(self, value: bytes) -> None:
         """Add a secret input, or a generated or captured secret. It joins whole, whatever it says."""
@@ -75,12 +85,26 @@ class KnownValues:
         ):
             self.inputs.add(value)
 
-    def add_entry(self, key: str, value: bytes) -> None:
-        """Add an entry of a Secret or the like, unless it is a host, port, user or database."""
+    def add_entry(self, key: str, value: bytes, *, has_siblings: bool = False) -> None:
+        """Add an entry of a Secret or the like, unless it is a host, port, user or database.
+
+        A Secret with several entries often holds settings too, such as `LOG_LEVEL: error`. So with
+        *has_siblings*, a short word under a harmless name is left out.
+        """
         text = value.decode("utf-8", "replace")
         self.add_credentials("", text)
-        if not (names_connection_detail(key) and _ONE_NAME.fullmatch(text.strip())):
-            self._add(value)
+        if names_connection_detail(key) and _ONE_NAME.fullmatch(text.strip()):
+            return
+        if has_siblings and _SHORT_WORD.fullmatch(text) and not may_name_secret(key):
+            return
+        self._add(value)
+        is_file = "\n" in text or text.startswith("{")
+        if is_file and "\N{REPLACEMENT CHARACTER}" not in text:
+            # A program that has read the file logs a value without its line.
+            self.add_generated(text)
+            for name, setting in _SETTING.findall(text):
+                if is_secret_name(name) and not setting.startswith(("/", "$")):
+                    self.add_credentials(name, setting)
 
     def add_variable(self, name: str, value: str) -> None:
         """Add a variable's value if its name or its shape suggests a secret."""
@@ -102,6 +126,7 @@ class KnownValues:
         *is_named* says that it is a secret under any name. A part with a `{{ }}` template is skipped.
         """
         if value not in self.public:
+            is_named = is_named or self.was_input(value)
             parts = _with_pieces(value) if is_named or is_secret_name(name) else []
             parts += (form for part in credentials_in(value) for form in (part, unquote(part)))
             for part in parts:

@@ -280,3 +280,49 @@ def test_what_is_withheld_names_the_variable(crossed):
     _, outputs = crossed
     naming = {output for output, text in outputs.items() if "cannot mask the value that HOOK had" in text}
     assert naming == {"bundle unset", "plan unset", "page unset-report", "report unset-report"}
+
+
+ROTATED_POD = """
+apiVersion: v1
+kind: Pod
+metadata: {name: web}
+spec:
+  terminationGracePeriodSeconds: 1
+  containers:
+    - name: web
+      image: app
+      command: [sleep, "600"]
+      env: [{name: TARGET, value: "{{ cluster.properties.hook }}"}]
+"""
+ROTATED_LAB = """
+apiVersion: forge.praxis.dev/v1alpha1
+kind: Environment
+metadata: {name: rotated}
+spec:
+  runtime: {provider: embedded}
+  inputs: [{name: HOOK, secret: true}]
+  images: [{name: app, process: []}]
+  clusters: [{name: east, stacks: [app], properties: {hook: "${env:HOOK}"}}]
+  stacks:
+    app:
+      steps:
+        - {type: exec, command: [sh, -c, "SCRIPT"]}
+        - {type: template-manifest, path: pod.yaml}
+"""
+
+
+def test_up_masks_the_earlier_input_that_a_pod_still_has(tmp_path):
+    old, new = (f"https://hooks.example.org/{word}" for word in ("walnut", "hazel"))
+    forge = ForkedForge(tmp_path / "lab", {"XDG_STATE_HOME": str(tmp_path / "xdg"), "HOOK": old})
+    forge.folder.mkdir(exist_ok=True)
+    (forge.folder / "pod.yaml").write_text(ROTATED_POD)
+    try:
+        (forge.folder / "forge.yaml").write_text(ROTATED_LAB.replace("SCRIPT", "true"))
+        forge("up")
+        forge.env["HOOK"] = new
+        script = "kubectl get pod web -ojsonpath='posts to {.spec.containers[0].env[0].value}'; exit 1"
+        (forge.folder / "forge.yaml").write_text(ROTATED_LAB.replace("SCRIPT", script))
+        error = forge("up", check=1).stderr
+        assert ("posts to ***" in error, "walnut" in error) == (True, False)
+    finally:
+        forge("down")

@@ -119,3 +119,40 @@ def test_an_input_without_a_mark_is_masked_except_in_forges_own_sentences(value,
     )
     assert known.redactor().text(value) == in_logs
     assert known.redactor(only_secret=True).text(value) == in_own_errors
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "has_siblings", "is_masked"),
+    [
+        ("LOG_LEVEL", "error", True, False),
+        ("project", "default", True, False),
+        ("word", "walnut", False, True),
+        ("word", "hunter2", True, True),
+        ("word", "hazelnut", True, True),
+        ("key", "walnut", True, True),
+        ("DB_PASS", "walnut", True, True),
+    ],
+)
+def test_a_setting_beside_a_secret_stays_readable(key, value, has_siblings, is_masked):
+    known = KnownValues()
+    known.add_entry(key, value.encode(), has_siblings=has_siblings)
+    assert (known.redactor().text(value) == "***") is is_masked
+
+
+@pytest.mark.parametrize(
+    ("file", "value"),
+    [
+        ("[default]\naws_secret_access_key = {}\n", "walnut-forest"),
+        ("requirepass {}\nappendonly yes\n", "walnut-forest"),
+        ('slack:\n  api_key: "{}"\n', "walnut-forest"),
+        ("STRIPE_SK={}\n", "Zq81xkPv7LmRw3Tn9"),
+        ("pg.svc:5432:app:app:{}\n", "Zq81xkPv7LmRw3Tn9"),
+        ("machine example.org login bot password {}\n", "Zq81xkPv7LmRw3Tn9"),
+        ('{{"client":"x","sk":"{}"}}', "Zq81xkPv7LmRw3Tn9"),
+    ],
+)
+def test_a_value_inside_a_secrets_file_is_masked_without_its_line(file, value):
+    known = KnownValues()
+    known.add_entry("config", file.format(value).encode())
+    line = "appendonly slack example.org pg.svc rejects"
+    assert known.redactor().text(f"{line} {value}") == f"{line} ***"
