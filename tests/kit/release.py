@@ -84,4 +84,7 @@ def unpack(folder: Path, version: str = "0.1.0") -> Path:
     if version == OLDEST and not hasattr(os, "pidfd_open"):
         with (folder / "forge/__init__.py").open("a") as package:
             package.write(_PIDFD_CALLS)
+    if version == "0.4.0":  # Python 3.15 takes SQLite's timeout only by name
+        module = folder / "edge/telemetry/usage_file.py"
+        module.write_text(module.read_text().replace("(file, _LOCK_WAIT_S,", "(file, timeout=_LOCK_WAIT_S,"))
     return folder
