@@ -31,6 +31,7 @@ from forge.plan.reports.status import (
     ResourceStatus,
     WorkloadStatus,
     resource_status,
+    with_reasons,
     with_unfinished_run,
 )
 from forge.plan.resources import ForwardResource, StepResource
@@ -330,7 +331,7 @@ def masked(lab: LocatedLab, found: LabStatus) -> LabStatus:
         from forge.app.secrets import reason_mask
 
     mask = reason_mask(lab)
-    return replace(found, rows=tuple(row.with_reasons(mask) for row in found.rows))
+    return replace(found, rows=tuple(with_reasons(row, mask) for row in found.rows))
 
 
 def only_services(found: LabStatus, names: Sequence[str]) -> LabStatus:

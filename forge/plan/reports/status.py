@@ -113,18 +113,19 @@ class ResourceStatus(Frozen):
     def ok(self) -> bool:
         return not self.drift and self.health is not Health.UNHEALTHY
 
-    def with_reasons(self, rewrite: Callable[[str], str]) -> ResourceStatus:
-        """Return the row after *rewrite* has changed each text that can quote a program or a resource."""
-        workloads = []
-        for one in self.workloads:
-            old = one.verdict
-            new = replace(
-                old, reason=rewrite(old.reason), remark=rewrite(old.remark), unnamed=rewrite(old.unnamed)
-            )
-            workloads.append(replace(one, verdict=new))
-        remarks = tuple(map(rewrite, self.remarks))
-        detail = rewrite(self.health_detail)
-        return replace(self, health_detail=detail, remarks=remarks, workloads=tuple(workloads))
+
+def with_reasons(row: ResourceStatus, rewrite: Callable[[str], str]) -> ResourceStatus:
+    """Return a row after *rewrite* has changed each text that can quote a program or a resource."""
+    workloads = []
+    for one in row.workloads:
+        old = one.verdict
+        new = replace(
+            old, reason=rewrite(old.reason), remark=rewrite(old.remark), unnamed=rewrite(old.unnamed)
+        )
+        workloads.append(replace(one, verdict=new))
+    remarks = tuple(map(rewrite, row.remarks))
+    detail = rewrite(row.health_detail)
+    return replace(row, health_detail=detail, remarks=remarks, workloads=tuple(workloads))
 
 
 class LabStatus(Frozen):
