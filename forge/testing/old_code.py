@@ -100,6 +100,13 @@ class OldCodeGuard:
                 appliers.setdefault(migration, []).append(key.name)
         starting = {key.name for key in acting if key.kind == "service"}
         new = {migration: names for migration, names in appliers.items() if starting.isdisjoint(names)}
+        missed: dict[str, list[str]] = {}
+        # A worker's restart records a migration too, although only the reloader may apply it.
+        for service in (jobs.services[key.name] for key in used if key.name not in starting):
+            if service.restart_on_change == ():
+                for migration in sorted(applied.missed_by(service) - new.keys()):
+                    missed.setdefault(migration, []).append(service.name)
+        new |= missed
         if self._accepts_migrations:
             applied.accept({*scripts, *new})
             self._accepts_migrations = False  # a later edit is not what the user has seen

@@ -38,11 +38,13 @@ class _Entry(BaseModel, defer_build=True):
     Attributes:
         stores: The services that have started on this data, and so run no further init script.
         files, tried: The digest of each script that has run, or is being tried, by its path from the lab.
+        seen: By server, the scripts that were there at its last start, or that the user has accepted since.
     """
 
     stores: list[str] = []
     files: dict[str, str] = {}
     tried: dict[str, str] = {}
+    seen: dict[str, list[str]] = {}
 
 
 class AppliedScripts:
@@ -59,6 +61,7 @@ class AppliedScripts:
         self.files: dict[str, str] = {}
         self.started: set[str] = set()
         self.tried: dict[str, dict[str, str]] = {}
+        self._seen: dict[str, list[str]] = {}
         if self._part not in self._stored or not self._has_data():
             return
         with suppress(ValidationError, AttributeError):
@@ -67,6 +70,7 @@ class AppliedScripts:
                 self.files |= {path: digest for path, digest in entry.files.items() if digest}
                 self.started.update(entry.stores)
                 self.tried[name] = entry.tried
+                self._seen |= entry.seen
         self.settle(jobs.observed)
 
     @cached_property
@@ -167,6 +171,8 @@ class AppliedScripts:
     def note_start(self, service: Service, migrations: Mapping[str, str], init: Mapping[str, str]) -> None:
         """Note a start with these digests. An init script that fails does not run again either."""
         self.tried[service.name] = dict(migrations)
+        if service.name not in self._code.jobs:
+            self._seen[service.name] = sorted({*migrations, *init})
         if service.name not in self.started:
             self.files = {**init, **self.files}
         self.started.add(service.name)
@@ -199,14 +205,20 @@ class AppliedScripts:
     def unrecorded(self, scripts: Collection[str]) -> set[str]:
         return set(scripts).difference(self.files, *self.tried.values())
 
+    def missed_by(self, server: Service) -> set[str]:
+        """Return the migrations that came after a server's last start, whoever has recorded them since."""
+        seen = self._seen.get(server.name)
+        return set() if seen is None else self.applied_by(server).difference(seen)
+
     def accept(self, scripts: Collection[str]) -> None:
         """Record the scripts as they are now, and forget those that are gone."""
         self.files = {name: digest for name, digest in (self.files | self.digests(scripts)).items() if digest}
+        self._seen = {server: sorted({*seen, *scripts}) for server, seen in self._seen.items()}
 
     def save(self) -> None:
         """Write the record to disk if it has changed. Raises OperationFailed FG0756."""
         entries = {name: _Entry(tried=tried) for name, tried in self.tried.items() if tried}
-        entries[""] = _Entry(stores=sorted(self.started), files=self.files)
+        entries[""] = _Entry(stores=sorted(self.started), files=self.files, seen=self._seen)
         own = {name: entry.model_dump() for name, entry in entries.items()}
         if own != self._stored.get(self._part) and (self.started or self._stored):
             cache_files.write(self._file, {"": self._stored.get("", {}), self._part: own})

@@ -4,13 +4,14 @@ They must be safe to paste. So a server gets all that it sees, and a job gets no
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from forge.app.restarts.applied_scripts import AppliedScripts
 from forge.app.restarts.service_code import LabCode, is_migrator
-from forge.plan.restarts.source_files import series_folder
+from forge.host import git_files
+from forge.plan.restarts.source_files import is_written_by_programs, series_folder
 from forge.render.edited_code import EditSettings, Role
 from forge.spec.init import USUALLY_UNREAD
 from forge.spec.services import Service
@@ -53,7 +54,9 @@ def _unread(code: LabCode) -> Iterator[str]:
     """Yield the usual patterns of tests and the README, unless a server is known to use such a file."""
     used: set[Path] = set()
     for server in (one for one in code.spec.services if one.auto_start and one.name not in code.jobs):
-        used.update(filter(os.path.isfile, code.named(server)))
+        used.update(filter(os.path.exists, code.named(server)))
+        if server.working_dir and not server.image:
+            used.add((code.root / server.working_dir).resolve())
         for source, target in code.mounts(server).items():
             if not target.endswith(f"/{code.name(source)}"):  # unlike ./tests:/app/tests
                 used.add(source)
@@ -72,7 +75,18 @@ def _job_line(code: LabCode, applied: AppliedScripts, job: Service) -> tuple[Rol
     # Such a job makes something that a server uses, as from `./ui` into a volume of assets.
     if code.context(job) not in shared or any(mount.name and not mount.read_only for mount in job.volumes):
         return None
-    return Role.JOB, []
+    return None if _may_build_for(servers, code, job) else (Role.JOB, [])
+
+
+def _may_build_for(servers: Sequence[Service], code: LabCode, job: Service) -> bool:
+    """Whether a job sees a git-ignored folder, such as `dist`, or an ignored file that a server runs."""
+    named = {path for server in servers for path in code.named(server)}
+    for top in filter(git_files.sees, code.folders(job)):
+        for path in map(Path, git_files.ignored_paths(top)):
+            is_by_product = any(map(is_written_by_programs, path.relative_to(top).parts))
+            if path in named or (os.path.isdir(path) and not is_by_product and code.is_built(path)):  # noqa: PTH112
+                return True
+    return False
 
 
 def _spelt(code: LabCode, service: Service, path: Path) -> str:

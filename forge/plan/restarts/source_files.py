@@ -34,7 +34,9 @@ def is_written_by_programs(name: str) -> bool:
 
 
 def has_code_suffix(path: str) -> bool:
-    """Return True if a file has the suffix of code, settings or SQL."""
+    """Return True if a file has the suffix of code, settings or SQL, or a name such as `.env.local`."""
+    if path.rpartition("/")[2].startswith(".env."):
+        return True
     _, dot, suffix = path.rpartition(".")
     return bool(dot) and suffix.lower() in _CODE_SUFFIXES
 

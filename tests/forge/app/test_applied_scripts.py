@@ -231,3 +231,17 @@ def test_a_server_that_started_without_a_record_has_run_the_older_migrations(pro
     assert project.test() == ""
     project.edit("migrations/0001.sql")
     assert project.test() == RESET
+
+
+@pytest.mark.parametrize("way_on", ["restart", "flag"])
+def test_a_workers_restart_does_not_stand_for_the_reloader_that_migrates(project, way_on):
+    project.start(web=RELOADER, worker=PROJECT | {"restartOnChange": ["."]})
+    project.edit("migrations/0002.sql")
+    assert project.test() == "service restart web"
+    project.start_again("worker")
+    assert project.test() == "service restart web"
+    if way_on == "restart":
+        project.start_again("web")
+    else:
+        project.test(accepts_migrations=True)
+    assert project.test() == ""

@@ -92,7 +92,10 @@ def test_every_tracked_file_counts_whatever_its_name(project):
 @pytest.mark.parametrize(
     ("name", "counts_if_old", "counts_if_new"),
     [
-        *((name, True, True) for name in ("new.py", "tests/new.py", "app.yaml", "a.sql", "pages/a.html")),
+        *(
+            (name, True, True)
+            for name in ("new.py", ".env.local", "tests/new.py", "app.yaml", "a.sql", "pages/a.html")
+        ),
         *((name, True, True) for name in ("local.py", "conf/local.py")),  # these are ignored
         *((name, True, False) for name in ("prompts/system.md", "rows.json", "uploads/a.png")),
         *((name, False, False) for name in ("a.out", "dist/a.js", "node_modules/a/b.js", "made/a.js")),

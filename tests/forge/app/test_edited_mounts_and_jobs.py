@@ -1,5 +1,6 @@
 """Which edits stop tests on a lab of containers, and that tests repeat no job. The machine is a fake one."""
 
+import json
 import subprocess
 
 import pytest
@@ -10,6 +11,7 @@ from forge.host import baselines, git_files
 from forge.spec.problems import ConfigErrors
 from tests.forge.app.edited_lab import JOB, PROJECT, Project
 from tests.forge.kit.compose import write_files
+from tests.forge.kit.fake_lab import HEAD
 
 pytestmark = pytest.mark.usefixtures("brief_uptime")
 
@@ -107,6 +109,7 @@ def test_after_the_block_is_pasted(project, name, result):
         ({"volumes": ["./tests:/home/wiremock"]}, False),
         ({"volumes": ["./tests/nginx:/etc/nginx"]}, False),
         (PROJECT | {"args": ["python3", "tests/kit.py"]}, False),
+        (PROJECT | {"args": ["npm", "--prefix", "tests/nginx", "start"]}, False),
     ],
 )
 def test_the_block_ignores_no_tests_that_a_server_is_known_to_use(project, server, is_offered):
@@ -114,6 +117,34 @@ def test_the_block_ignores_no_tests_that_a_server_is_known_to_use(project, serve
     project.edit("app/web.py")
     project.test()
     assert ("/tests" in project.block()["ignoreEdits"]) == is_offered
+
+
+def test_the_block_ignores_no_tests_in_which_a_process_runs(project):
+    mock = {"name": "mock", "command": "npm start", "workingDir": "tests/nginx", "job": False}
+    project.write(f"{HEAD.replace('docker', 'embedded')}  services: [{json.dumps(mock)}]\n")
+    project.settle()
+    assert project.up()[1].is_complete
+    project.edit("tests/nginx/site.conf")
+    assert project.test() == "service restart mock"
+    assert project.block()["ignoreEdits"] == ["/README.md"]
+
+
+@pytest.mark.parametrize(
+    ("output", "gets_a_line"),
+    [
+        ("dist/server.js", False),
+        ("server", False),
+        ("node_modules/a.js", True),
+        ("app/__pycache__/a.pyc", True),
+    ],
+)
+def test_the_block_does_not_excuse_a_job_that_may_build_what_a_server_runs(project, output, gets_a_line):
+    write_files(project.folder, {".gitignore": "dist/\n/server\nnode_modules/\n*.pyc\n", output: "built"})
+    subprocess.run(["git", "init", "-q", project.folder], check=True)
+    project.start(build=PROJECT | JOB, web=PROJECT | {"args": ["./server"]})
+    project.edit("app/web.py")
+    project.test()
+    assert ("build" in [entry["name"] for entry in project.block()["services"]]) == gets_a_line
 
 
 def test_the_block_has_a_mount_outside_the_lab(project):
