@@ -45,16 +45,17 @@ overrides = Overrides(
 )
 (folder / OVERRIDES_FILE).parent.mkdir()
 (folder / OVERRIDES_FILE).write_text(overrides.model_dump_json(exclude_defaults=True))
-kept = kept_data.KeptData(
-    root=str(folder.parent),
-    environment="shop",
-    runtime="docker",
-    names={"volume/data": "shop_data"},
-    made_by={"shop_data": "id-1"},
-    own_ids={"id-1"},
-    compose_names={"data": {"dev_data"}},
-)
-kept_data.write(folder, kept)
+if hasattr(kept_data, "KeptVolume"):  # from 0.14.0 on
+    volume = kept_data.KeptVolume("data", "id-1", True, kept_data.Kept.ALWAYS, {}, frozenset({"dev_data"}))
+    volumes = dict(volumes={"shop_data": volume})
+else:
+    volumes = dict(
+        names={"volume/data": "shop_data"},
+        made_by={"shop_data": "id-1"},
+        own_ids={"id-1"},
+        compose_names={"data": {"dev_data"}},
+    )
+kept_data.write(folder, kept_data.KeptData(root=str(folder.parent), environment="shop", runtime="docker", **volumes))
 """
 
 

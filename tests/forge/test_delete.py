@@ -32,6 +32,8 @@ EXEMPT = {
     "app/reconcile/failure_log.py:save_failures": "Forge's own copy of an earlier error",
     "app/reconcile/executor.py:_remove": "a kind's `remove`, which this test covers",
     "cli/fault_run.py:_clear_report": "the files of an earlier sweep or drill",
+    "app/faults/sent_data.py": "a list",
+    "app/logs/bundle.py": "a set",
     "spec/images.py": "a list",
     "spec/schema.py": "a list",
     "stack/order/dependencies.py": "a list",
