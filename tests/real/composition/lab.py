@@ -1,6 +1,7 @@
 """One namespace in each of two clusters, which either Forge or a script of kubectl and helm fills."""
 
 import base64
+import copy
 import json
 import os
 import re
@@ -150,7 +151,7 @@ class TwoClusterLab:
         for step in steps:
             cluster, kind = model.STACKS[step["stack"]], step["type"]
             if kind == "manifest":
-                self._apply(cluster, model.manifest_text(step))
+                self._apply(cluster, model.manifest_text(_with_env_lists(step)))
             elif kind == "namespace":
                 if not self.kubectl(cluster, "get", "namespace", step["name"], "--ignore-not-found"):
                     self.kubectl(cluster, "create", "namespace", step["name"])
@@ -208,6 +209,14 @@ class TwoClusterLab:
 
     def _apply(self, cluster, text):
         self.kubectl(cluster, "apply", "--validate=false", "-f-", stdin=text)
+
+
+def _with_env_lists(step):
+    """Spell out an empty `env`. Otherwise kubectl's client-side apply also drops the variables of a patch."""
+    step = copy.deepcopy(step)
+    if deployment := step["objects"].get("deployment/web"):
+        deployment["spec"]["template"]["spec"]["containers"][0].setdefault("env", [])
+    return step
 
 
 def _blocks(corefile):
