@@ -113,7 +113,8 @@ def _libraries(binaries: Iterable[Path]) -> Iterator[Path]:
 
 def _library_place(library: Path) -> str:
     """Return a library's path in the image. System libraries keep theirs: binaries embed the loader's."""
-    if library.is_relative_to(sys.base_prefix) and sys.base_prefix != "/usr":
+    prefixes = (sys.base_prefix, Path(sys.base_prefix).resolve())  # pyenv may link to the installation
+    if any(map(library.is_relative_to, prefixes)) and sys.base_prefix != "/usr":
         return f"{PREFIX}/lib/{library.name}"
     return str(library)
 

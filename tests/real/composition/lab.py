@@ -233,7 +233,7 @@ def _comparable(item, account):
     found = {key: value for key, value in item.items() if key in ("type", "data", "spec")}
     if item["metadata"]["name"] == "token":
         found["data"] = {}  # a controller fills it in, sooner or later
-    if item["kind"] == "Secret" and "value" in found["data"]:
+    if item["kind"] == "Secret" and found["data"].get("value", "hand") != "hand":
         token = json.loads(base64.b64decode(found["data"]["value"]))["users"][0]["user"]["token"]
         claims = json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))
         found["data"] = {"value": claims["kubernetes.io"]["serviceaccount"]["uid"] == account}
