@@ -6,7 +6,7 @@ and clusters that feed the set.
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
@@ -35,6 +35,7 @@ _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]*-----EN
 _PEM_BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----[A-Za-z0-9+/=\s]*")
 _URL_DELIMITER = re.compile(r"[@:/?#&%]")
 _ONE_NAME = re.compile(r"[\w.:@-]+")
+_BASE64_LINE = re.compile(r"^[A-Za-z0-9+/]+=*\r?$", re.MULTILINE)
 _SHORT_WORD = re.compile(r"[a-z]{1,7}")
 _SETTING = re.compile(r"""^[ \t-]*+["']?([\w.-]++)["']?[ \t:=]++["']?([^\s"']++)["',\r]*$""", re.MULTILINE)
 _IDENTIFIER_KEY = re.compile(r".*(?:image|repository|tag|digest|sha256|version|name)", re.IGNORECASE)
@@ -100,11 +101,18 @@ class KnownValues:
         self._add(value)
         is_file = "\n" in text or text.startswith("{")
         if is_file and "\N{REPLACEMENT CHARACTER}" not in text:
-            # A program that has read the file logs a value without its line.
-            self.add_generated(text)
-            for name, setting in _SETTING.findall(text):
-                if is_secret_name(name) and not setting.startswith(("/", "$")):
-                    self.add_credentials(name, setting)
+            self._add_values_of(text)
+
+    def _add_values_of(self, file: str) -> None:
+        """Add the secrets in a file's lines, because a program that has read it logs them alone."""
+        found = replace(self, secret=set())
+        found.add_generated(_BASE64_LINE.sub("", _PEM_BLOCK.sub(" ", file)))
+        for name, setting in _SETTING.findall(file):
+            if is_secret_name(name) and not setting.startswith(("/", "$")):
+                found.add_credentials(name, setting)
+        # As the lines of one value, they cost no encodings of their own.
+        if found.secret:
+            self.secret.add(b"\n".join(sorted(found.secret)))
 
     def add_variable(self, name: str, value: str) -> None:
         """Add a variable's value if its name or its shape suggests a secret."""
