@@ -1,10 +1,10 @@
 """Build a `kubernetes` ApiClient for a kubeconfig context, and correct it where it differs from kubectl."""
 
+import base64
 import json
 import re
 import ssl
 import tempfile
-import threading
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from ipaddress import ip_address
@@ -24,12 +24,6 @@ from forge.host.kube.transport import CONNECT_TIMEOUT_S, KubectlTransport, proxy
 from forge.tls import client_context
 
 __all__ = ["CONNECT_TIMEOUT_S", "ContextApiClient", "connection_failure"]
-
-_LOADER_LOCK = threading.Lock()
-"""A lock that lets only one thread at a time run the `kubernetes` library's KubeConfigLoader.
-
-The loader shares its temporary key files between all clients of a process.
-"""
 
 
 class ContextApiClient(ApiClient):
@@ -86,11 +80,11 @@ def _load(context: KubeContext) -> tuple[Configuration, ssl.SSLContext]:
     if not context.server.startswith(("https://", "http://")):
         raise ValueError(f"the server is not an HTTP or HTTPS URL: {context.server}")
     user = {**context.user, "token": _token(context.user), "tokenFile": "", "auth-provider": "", "exec": ""}
-    context = replace(context, cluster=_without_empty(context.cluster), user=_without_empty(user))
     configuration = Configuration()
-    # The loader would keep keys in temporary files until exit, and a killed Forge would leave them behind.
-    with _LOADER_LOCK, tempfile.TemporaryDirectory(prefix="praxis-") as directory:
-        KubeConfigLoader(json.loads(context.text()), temp_file_path=directory).load_and_set(configuration)
+    with tempfile.TemporaryDirectory(prefix="praxis-") as directory:
+        cluster = _with_files(context.cluster, Path(directory))
+        context = replace(context, cluster=cluster, user=_with_files(user, Path(directory)))
+        KubeConfigLoader(json.loads(context.text())).load_and_set(configuration)
         tls = _tls_context(configuration)
     configuration.ssl_ca_cert = configuration.cert_file = configuration.key_file = None
     configuration.refresh_api_key_hook = None
@@ -98,8 +92,18 @@ def _load(context: KubeContext) -> tuple[Configuration, ssl.SSLContext]:
     return configuration, tls
 
 
-def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in fields.items() if value}
+def _with_files(fields: Mapping[str, Any], directory: Path) -> dict[str, Any]:
+    """Return the fields that are set, with each inline certificate or key moved to a file in *directory*.
+
+    The library would write such files itself, but it keeps them until exit, so a killed Forge would leave
+    keys behind. It also lists them in one table for all threads, which has no lock.
+    """
+    result = {name: value for name, value in fields.items() if value}
+    for name in ("certificate-authority", "client-certificate", "client-key"):
+        if data := result.pop(f"{name}-data", None):
+            (directory / name).write_bytes(base64.b64decode(data))
+            result[name] = str(directory / name)
+    return result
 
 
 def _token(user: Mapping[str, Any]) -> str:

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from kubernetes.config import kube_config
 
 from forge.errors import OperationFailed
 from forge.host.kube.client import KubernetesClient, open_kube
@@ -45,6 +46,15 @@ def opened(cluster: EmbeddedCluster) -> Iterator[KubernetesClient]:
 def kube(cluster: EmbeddedCluster) -> Iterator[KubernetesClient]:
     with opened(cluster) as kube:
         yield kube
+
+
+@pytest.mark.slow
+def test_a_client_leaves_no_key_for_the_library_to_remove_at_exit(cluster, monkeypatch):
+    """That removal fails with a traceback if a background thread opens a client meanwhile."""
+    monkeypatch.setattr(kube_config, "_temp_files", {})
+    with opened(cluster) as kube:
+        assert kube.get("v1", "Namespace", "", "default")
+    assert kube_config._temp_files == {}
 
 
 @pytest.mark.slow
