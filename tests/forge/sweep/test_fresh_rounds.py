@@ -101,7 +101,8 @@ def test_a_partition_that_only_spares_the_requests_is_no_evidence(tmp_path):
             with pytest.raises(AssertionError, match=r"undecided: .*reach service/a directly"):
                 assert_survives("a", "a")
             assert_survives("a", "b")  # the request does not need it
-            assert_survives("proxy", "proxy")  # it answers 502, but only because the fault cut its traffic
+            with pytest.raises(AssertionError, match=r"x status 502$"):  # the fault cut its own calls
+                assert_survives("proxy", "proxy")
 
 
 @pytest.mark.slow
