@@ -208,3 +208,16 @@ def test_a_zone_of_the_last_release_is_no_drift_and_outlasts_a_new_patch(lab):
         assert corefile() == ".:53 {\n}\n"
     finally:
         lab.cluster.run("kubectl", "delete", "configmap/coredns", "-nkube-system")
+
+
+def test_a_removed_patch_uncovers_the_one_before_it_without_a_second_pass(lab):
+    create(lab, "ConfigMap", "settings", data={"v": "0"})
+    steps = [step("configmap/settings", {"data": {"v": value}}) for value in "123"]
+    lab.up(*steps)
+    for count in (2, 1):
+        lab.configure(*steps[:count])
+        assert "another pass" not in lab.forge("up").stderr
+        assert lab.get("configmap/settings", ".data.v") == str(count)
+    lab.up(*steps)
+    lab.forge("down")
+    assert lab.get("configmap/settings", ".data.v") == "0"

@@ -32,11 +32,13 @@ class PatchedObject:
         address: Its API version, kind, namespace and name.
         overwrites: The fields that the patch has changed, with the values that they had before any patch.
         ceded: The fields that a later step has set since. `old` is that step's value.
+        covered: The fields in which this patch has replaced the value of another patch. `old` is that value.
     """
 
     address: tuple[str, str, str, str]
     overwrites: list[Overwrite] = field(default_factory=list)
     ceded: list[Overwrite] = field(default_factory=list)
+    covered: list[Overwrite] = field(default_factory=list)
 
 
 @dataclass(slots=True, repr=False)
@@ -58,6 +60,14 @@ def outputs_in(records: Iterable[Recorded], cluster: str) -> Iterator[StepOutput
     for record in records:
         if record.key.cluster == cluster:
             yield from (output for output in record.outputs if output.kind == PATCH)
+
+
+def others_in(
+    records: Iterable[Recorded], cluster: str, own: StepOutput, files: Files
+) -> dict[StepOutput, SavedPatch]:
+    """Return the saved patches of a cluster, apart from *own*."""
+    loaded = {output: load(output, files) for output in outputs_in(records, cluster) if output != own}
+    return {output: patch for output, patch in loaded.items() if patch is not None}
 
 
 def save(patch: SavedPatch, output: StepOutput, files: Files) -> None:

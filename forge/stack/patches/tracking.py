@@ -21,7 +21,7 @@ type Pending = dict[tuple[StepOutput, str], list[Overwrite]]
 
 
 def note_originals(
-    entry: PatchedObject, before: Object, changes: Sequence[Overwrite], others: Iterable[PatchedObject]
+    entry: PatchedObject, before: Object, changes: Sequence[Overwrite], others: Collection[PatchedObject]
 ) -> None:
     """Add a patch's changes to *entry*, each with the value that its field had before any patch.
 
@@ -31,6 +31,9 @@ def note_originals(
     for other in others:
         original = restored(original, other.overwrites)
     for change in changes:
+        entry.covered = [one for one in entry.covered if one.path != change.path]
+        if any(_has_written(other, change) for other in others if other is not entry):
+            entry.covered.append(change)
         covering = [one for one in entry.overwrites if list(change.path[: len(one.path)]) == list(one.path)]
         if not covering:
             is_item = isinstance(change.path[-1], dict) and "items" in change.path[-1]
@@ -40,6 +43,11 @@ def note_originals(
         # A value that was set by hand since the first run is no original.
         elif len(covering[0].path) == len(change.path):
             entry.overwrites[entry.overwrites.index(covering[0])] = replace(covering[0], new=change.new)
+
+
+def _has_written(entry: PatchedObject, change: Overwrite) -> bool:
+    """Whether the value that *change* replaces is the one that the patch of *entry* has set."""
+    return any(one.path == change.path and one.new == change.old for one in entry.overwrites)
 
 
 def has_drifted(patch: SavedPatch, objects: Iterable[Object], kube: Kube) -> bool:
@@ -96,13 +104,33 @@ def take_back(outputs: Iterable[StepOutput], cluster: str, context: ApplyContext
         patch = saved.load(output, context.files)
         if patch is None:
             continue
+        staying = saved.others_in(context.records().values(), cluster, output, context.files)
+        for uid, entry in patch.objects.items():
+            _uncover(entry, [other.objects[uid] for other in staying.values() if uid in other.objects])
         for address, error in _restore(patch, patch.objects.keys(), context.kube(cluster)):
             what = f"cannot restore what a patch has overwritten in {ObjectRef(*address)}"
             if not context.deletions.is_teardown:
                 hint = f"to keep the patched values, delete {context.files.path(output.name)}"
                 raise OperationFailed("FG0882", what, why=error.why, hint=hint, changed=None)
             context.note(WarningNote(f"{what}: {error.why}"))
+        if any(entry.covered for entry in patch.objects.values()):
+            for name, other in staying.items():
+                saved.save(other, name, context.files)
         delete.saved_undo(output, context)
+
+
+def _uncover(entry: PatchedObject, staying: Collection[PatchedObject]) -> None:
+    """Make a patch put back the values of the *staying* patches that it has replaced, not the originals."""
+    for change in entry.covered:
+        if not any(_has_written(other, change) for other in staying):
+            continue
+        entry.overwrites = [change if one.path == change.path else one for one in entry.overwrites]
+        # Still earlier patches have ceded the field to this one, and now cede it to the uncovered one.
+        for other in staying:
+            other.ceded = [
+                replace(one, old=change.old) if (one.path, one.old) == (change.path, change.new) else one
+                for one in other.ceded
+            ]
 
 
 def lift_from(objects: Collection[Identity], outputs: Iterable[StepOutput], kube: Kube, files: Files) -> None:

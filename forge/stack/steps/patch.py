@@ -115,9 +115,7 @@ class PatchStep(RunnableStep):
             mark_zones(_recorded_zones(task), task.kube)
             objects = self._matches(task.view)
         task.intend((output,))
-        others: list[SavedPatch] = []
-        for other in set(saved.outputs_in(task.context.records().values(), task.cluster)) - {output}:
-            others += filter(None, [saved.load(other, task.files)])
+        others = saved.others_in(task.context.records().values(), task.cluster, output, task.files).values()
 
         def save_originals(uid: str, before: Object, changes: list[Overwrite]) -> None:
             entry = patch.objects.setdefault(uid, PatchedObject(ObjectRef.of(before).address))
