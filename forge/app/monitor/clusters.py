@@ -13,7 +13,7 @@ from functools import partial
 from forge.app.adapters import namespaces
 from forge.app.logs.pod_logs import stored_lines
 from forge.app.masker import Masker
-from forge.app.monitor.missing import MissingWorkloads
+from forge.app.monitor.missing import Missing, MissingWorkloads
 from forge.app.monitor.operands import other_verdicts
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
 from forge.app.readiness.single_look import Look, faults_ended_at, restores
@@ -84,6 +84,8 @@ class ClusterReader:
         self._secrets_read: tuple[object, float] = (None, 0.0)
         self._last_log: object = None
         self._missing = MissingWorkloads(name, adapters)
+        self._balancers: set[ObjectRef] = set()
+        """The Services that were seen as load balancers. A step's record does not have a Service's type."""
 
     def workloads(self, state: State, desired: Mapping[Key, Desired]) -> tuple[Workload, ...]:
         look = Look(time.time(), faults_ended_at(state))
@@ -117,14 +119,19 @@ class ClusterReader:
             targets = [workload_id(self._name, ObjectRef.of(part)) for part in (one, *its_pods)]
             times = (at for name, at in restored.items() if has_touched(name, self._name, targets))
             found += (_workload(one, its_pods, verdict, look.at, max(times, default=0.0)),)
-        listed = {one.ref.address for one in found}
-        absent = [ref for ref in recorded_workloads(state, self._name) if ref.address not in listed]
-        for ref, step in self._missing.among(absent, state, desired).items():
-            reason = f"it was deleted outside Forge, after {step} applied it"
-            found += (Workload(ref, ItemHealth.FAILING, "missing", reason),)
+        services = _list(kube, "services", spaces)
+        balancers = [one for service in services for one in _load_balancer(self._name, service, all_pods)]
+        self._balancers.update(one.ref for one in balancers)
+        listed = {one.ref.address for one in found} | {ObjectRef.of(one).address for one in services}
+        absent = [
+            ref
+            for ref in (*recorded_workloads(state, self._name), *self._balancers)
+            if ref.address not in listed
+        ]
+        for ref, missing in self._missing.among(absent, state, desired).items():
+            found += (_missing_workload(ref, missing),)
             others.pop(ref, None)
-        for service in _list(kube, "services", spaces):
-            found += tuple(_load_balancer(self._name, service, all_pods))
+        found += tuple(balancers)
         is_new = state.last_operation is not None and look.at - state.last_operation.at < _STARTING_S
         for ref, verdict in others.items():
             if verdict.reason:
@@ -322,6 +329,14 @@ def _workload(
     is_new = ref.kind == "Job" or now - max(restored_at, *map(_created, (one, *pods))) < _STARTING_S
     health = ItemHealth.STARTING if is_new and state is Readiness.WAITING else ItemHealth.FAILING
     return Workload(ref, health, summary, reason)
+
+
+def _missing_workload(ref: ObjectRef, missing: Missing) -> Workload:
+    if step := missing.maybe_deleted_by:
+        reason = f"it is gone; {step} may have deleted it on purpose"
+        return Workload(ref, ItemHealth.UNKNOWN, "missing", reason)
+    reason = f"it was deleted outside Forge, after {missing.applied_by} applied it"
+    return Workload(ref, ItemHealth.FAILING, "missing", reason)
 
 
 def _load_balancer(cluster: str, service: Object, pods: Iterable[Object]) -> Iterator[Workload]:

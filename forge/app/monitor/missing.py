@@ -2,13 +2,24 @@
 
 from collections.abc import Collection, Mapping
 
+from forge.frozen import Frozen
 from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
-from forge.plan.step_traits import only_applies
 from forge.plan.values import Desired, Key, Recorded, RecordPhase
 from forge.stack.changes.step_drift import check_drift
+from forge.stack.order.flatten import type_of_step
 from forge.state.model import State
+
+_DELETING_TYPES = ("delete", "for-each")
+"""The types of the steps whose records do not say which objects they have deleted."""
+
+
+class Missing(Frozen):
+    """The step that applied an absent object, and a step that may have deleted it on purpose, if any."""
+
+    applied_by: Key
+    maybe_deleted_by: Key | None
 
 
 class MissingWorkloads:
@@ -17,18 +28,15 @@ class MissingWorkloads:
     def __init__(self, cluster: str, adapters: LabAdapters) -> None:
         self._cluster = cluster
         self._adapters = adapters
-        self._found: dict[ObjectRef, Key] = {}
+        self._found: dict[ObjectRef, Missing] = {}
         self._judged: object = None
 
     def among(
         self, absent: Collection[ObjectRef], state: State, desired: Mapping[Key, Desired]
-    ) -> Mapping[ObjectRef, Key]:
-        """Return those of the recorded and *absent* workloads that should exist, each with its step.
-
-        A later step may have deleted one on purpose, which only the check for drift can tell.
-        """
+    ) -> Mapping[ObjectRef, Missing]:
+        """Return the recorded and *absent* workloads, except those that a step is known to have deleted."""
         addresses = {ref.address for ref in absent}
-        self._found = {ref: step for ref, step in self._found.items() if ref.address in addresses}
+        self._found = {ref: one for ref, one in self._found.items() if ref.address in addresses}
         records = {
             key: one
             for key, one in state.resources.items()
@@ -39,16 +47,29 @@ class MissingWorkloads:
             state.generation,
             [desired[key].fingerprint for key in records if key in desired],
         )
-        if (
-            addresses
-            and question != self._judged
-            and not any(_may_have_deleted(one, desired) for one in records.values())
-        ):
-            for step, ref in self._missing(records, state, desired):
-                if ref.address in addresses and records[step].phase is RecordPhase.CREATED:
-                    self._found[ObjectRef(*ref.address)] = step
+        if addresses and question != self._judged:
+            self._judge(addresses, records, state, desired)
         self._judged = question
         return self._found
+
+    def _judge(
+        self,
+        addresses: Collection[object],
+        records: Mapping[Key, Recorded],
+        state: State,
+        desired: Mapping[Key, Desired],
+    ) -> None:
+        unknown = [key for key, record in records.items() if _may_have_deleted(record, desired)]
+        # An edited step must not excuse an object that only its new version deletes.
+        known = {key: one for key, one in desired.items() if key not in unknown}
+        certain = {ref: one for ref, one in self._found.items() if one.maybe_deleted_by is None}
+        found = dict(certain)
+        for step, recorded in self._missing(records, state, known):
+            ref = ObjectRef(*recorded.address)
+            is_applied = records[step].phase is RecordPhase.CREATED
+            if ref.address in addresses and is_applied and ref not in certain:
+                found[ref] = Missing(step, unknown[0] if unknown else None)
+        self._found = found
 
     def _missing(
         self, records: Mapping[Key, Recorded], state: State, desired: Mapping[Key, Desired]
@@ -69,8 +90,9 @@ class MissingWorkloads:
 
 
 def _may_have_deleted(record: Recorded, desired: Mapping[Key, Desired]) -> bool:
-    """Whether a step may have deleted objects, in a version of it that the monitor has not read."""
-    step = desired.get(record.key)
-    if step is None:
-        return not record.objects
-    return not only_applies(step) and record.fingerprint != step.fingerprint
+    """Whether a step may have deleted objects, of which neither its record nor forge.yaml tells."""
+    step_type = type_of_step(record.key)
+    if step_type == "exec":  # what a command has changed is recorded when it ends
+        return record.phase is not RecordPhase.CREATED
+    is_known = record.key in desired and desired[record.key].fingerprint == record.fingerprint
+    return step_type in _DELETING_TYPES and not is_known

@@ -13,6 +13,7 @@ from forge.plan.resources import AuthorityResource, SecretResource, ServiceResou
 from forge.plan.values import Change, Desired, Key, Loss, Observed, Phase, Recorded, Verb
 from forge.stack.changes import losses as step_losses
 from forge.stack.objects.cluster_view import ClusterView
+from forge.stack.order.flatten import type_of_step
 from forge.threads import parallel_map
 
 _MAY_DELETE = (Verb.UPDATE, Verb.REPLACE, Verb.REMOVE)
@@ -132,8 +133,7 @@ class LossFinder:
         """
 
         def stack_and_type(key: Key) -> tuple[str, str]:
-            stack, _, numbered = key.name.rpartition("/")
-            return stack, numbered.partition("-")[2]
+            return key.name.rpartition("/")[0], type_of_step(key)
 
         def count(keys: Iterable[Key]) -> int:
             return sum(key.kind == step.kind and stack_and_type(key) == stack_and_type(step) for key in keys)

@@ -55,6 +55,11 @@ def step_key(cluster: str, stack: str, index: int, step: Step) -> Key:
     return Key(KIND, f"{cluster}/{stack}/{index:02d}-{step.type}")
 
 
+def type_of_step(key: Key) -> str:
+    """Return the type that `step_key` has put into a step's key."""
+    return key.name.rpartition("/")[2].partition("-")[2]
+
+
 def keys_before(key: Key, steps: Iterable[StepResource]) -> list[Key]:
     """Return the keys of the steps that run before *key* in its cluster, whose steps are *steps*."""
     times: Counter[tuple[str, int]] = Counter()

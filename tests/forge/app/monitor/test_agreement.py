@@ -6,7 +6,7 @@ import signal
 from contextlib import closing
 
 import pytest
-from kubernetes.client import AppsV1Api
+from kubernetes.client import AppsV1Api, CoreV1Api
 
 from forge.api import open_lab
 from forge.app.lab import LabOptions, find
@@ -32,6 +32,7 @@ def scene(tmp_path_factory):
         {"type": "manifest", "path": "balancer.yaml"},
         {"type": "deployment", "name": "scaffold", "image": "py:1", "args": ["sleep", "600"]},
         {"type": "delete", "resource": "deployment/scaffold"},
+        {"type": "exec", "command": ["echo", "one"]},
     ]
     server = {"image": "py:1", "args": SERVE, "network": "environment", "ports": ["127.0.0.1::8000"]}
     spec = {
@@ -155,6 +156,28 @@ def test_a_deleted_workload_is_red_at_once_and_while_a_command_runs(scene):
             True,
             True,
         )
+    forge("up")
+    eventually(monitor.snapshot, lambda one: is_all_well(one) and not one.drift, 60)
+
+
+def test_no_edited_step_and_no_late_visit_hides_a_deleted_object(scene):
+    forge, lab, monitor = scene
+    balancer, file = "east/default/service/public", forge.folder / "forge.yaml"
+    text = file.read_text()
+    eventually(monitor.snapshot, is_all_well, 60)
+    file.write_text(text.replace('"one"', '"two"'))
+    eventually(monitor.snapshot, lambda one: one.drift, 60)
+    with find(LabOptions(forge.folder)).locked("lab", "praxis-forge fault", print, lambda: False):
+        AppsV1Api(lab.kube("east")).delete_namespaced_deployment("web", "default")
+        CoreV1Api(lab.kube("east")).delete_namespaced_service("public", "default")
+        eventually(monitor.snapshot, lambda one: {WEB, balancer} <= with_health(one, "failing"), 60)
+        # A page that opens now cannot read what the `delete` step deletes, so it names that step.
+        with closing(lab.monitor()) as late:
+            tile = eventually(
+                late.snapshot, lambda one: one.item(WEB) and one.item(WEB).summary == "missing", 60
+            ).item(WEB)
+        assert (tile.health, "05-delete may have deleted it" in tile.reason) == ("unknown", True)
+    file.write_text(text)
     forge("up")
     eventually(monitor.snapshot, lambda one: is_all_well(one) and not one.drift, 60)
 
