@@ -93,13 +93,9 @@ class CallGraph(Frozen):
         return [caller for caller in self.services_of(names) if caller != service]
 
     def only_way_to(self, service: str) -> str:
-        """Return the one caller through which a request can reach a service, or "" if there are several.
-
-        Beside a caller that listens on a port, a worker is not taken to serve requests.
-        """
+        """Return the only caller of a service, or "" if it has several or is called from this machine."""
         callers = self.callers(service)
-        serving = [caller for caller in callers if caller in self.services_of(self.listeners)] or callers
-        return serving[0] if len(serving) == 1 and serving != [HOST] else ""
+        return callers[0] if len(callers) == 1 and callers != [HOST] else ""
 
     def callers_as_host(self, service: str) -> set[str]:
         """Return the callers of a service that a fault sees as this machine, including HOST itself."""

@@ -109,3 +109,8 @@ def test_a_service_that_neither_listens_nor_calls_is_a_caller_of_its_dependencie
     look = CallSnapshot(activity, dict.fromkeys(listening, frozenset({80})))
     targets, _ = choose_targets(call_graph(parts, look, look), [], [])
     assert {target.label: target.callers for target in targets} == callers
+
+
+def test_a_worker_beside_a_server_may_have_failed_the_requests_too():
+    only_servers_listen = replace(SHOP, listeners=SHOP.listeners - {"worker"})
+    assert [only_servers_listen.only_way_to(name) for name in ("db", "redis", "app")] == ["", "app", "proxy"]
