@@ -1,6 +1,6 @@
 // What is running now, and what has happened: a row for each entry, newest first, with a bar on a shared axis.
 
-import { byId, html, icon, render } from "./dom.js";
+import { byId, html, icon, render, withCode } from "./dom.js";
 import { clock, duration, now } from "./text.js";
 
 const WINDOWS_S = [60, 180, 300, 900, 1800, 3600, 21600, 86400];
@@ -57,7 +57,7 @@ export function drawTimeline({ timeline, items }) {
       },
       html("time", {}, clock(entry.at)),
       icon(entry.health),
-      html("span", {}, html("b", {}, entry.text), " ", entry.detail),
+      html("span", {}, html("b", {}, entry.text), " ", withCode(entry.detail)),
       html("small", {}, length(entry, end)),
       html(
         "span",

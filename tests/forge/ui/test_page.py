@@ -254,6 +254,7 @@ def test_no_name_is_cut(scene, width):
     scene.tab.resize(width, 800)
     try:
         scene.tab.sees(item(f"east/default/service/{name}"))
+        assert scene.tab.value("document.querySelector('.entry > span').offsetWidth") > 170
         spans = "[...document.querySelectorAll('#map .tile > span')]"
         assert scene.tab.value(
             f"{spans}.every(one => one.clientWidth > 20 && one.scrollWidth <= one.clientWidth)"
