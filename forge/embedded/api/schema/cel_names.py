@@ -9,7 +9,7 @@ import base64
 import binascii
 import re
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 import durationpy
@@ -61,6 +61,8 @@ def to_cel_value(value: Any, schema: Schema, *, root: bool = False, times: bool 
             return b""
     if isinstance(value, str) and times:
         return _time(value, schema.raw.get("format"))
+    if isinstance(value, str) and schema.raw.get("format") == "duration":
+        return _without_days(value)
     return _double(value) if schema.type == "number" and isinstance(value, int) else value
 
 
@@ -72,6 +74,12 @@ def _time(text: str, format_: object) -> object:
         if format_ in ("date", "date-time"):
             return datetime.fromisoformat(text.upper() if format_ == "date-time" else f"{text}T00:00:00Z")
     return text
+
+
+def _without_days(duration: str) -> str:
+    """Kubernetes allows days and weeks in a field, which CEL's `duration()` cannot read."""
+    parsed = _time(duration, "duration") if "d" in duration or "w" in duration else None
+    return f"{parsed.total_seconds():f}s" if isinstance(parsed, timedelta) else duration
 
 
 def _double(value: int) -> float:

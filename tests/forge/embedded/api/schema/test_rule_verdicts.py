@@ -119,6 +119,7 @@ TIME = TEXT | {"format": "date-time"}
 # A field's own rule, with a value that it accepts and one that it refuses.
 ON_A_FIELD = [
     (DURATION, "self >= duration('1s')", "90s", "10ms"),
+    (DURATION, "self < duration('25h')", "1d", "1w"),
     (DURATION, "self + duration('1s') < duration('1m')", "58s", "59s"),
     (DURATION, "self.getSeconds() > 60", "2m", "1m"),
     (TIME, "self > timestamp('2024-01-01T00:00:00Z')", "2025-01-01T00:00:00Z", "2023-01-01T00:00:00Z"),
