@@ -46,9 +46,14 @@ class Checkout:
     def forge(self, *arguments: str):
         return json.loads(self.output(*arguments, "--output", "json"))["data"]
 
-    def restart_old_supervisor(self) -> None:
-        """Follow the upgrade step for a lab that has run since before the last release."""
-        self.forge("stop")
+    def upgrade_stopped(self, version: str) -> None:
+        """Follow the upgrade step for an embedded lab that runs under a release before the last one."""
+        if version in release.since("0.4.0"):
+            self.forge("stop")
+            self.upgrade()
+        else:
+            self.upgrade()
+            self.forge("stop")
         self.forge("start")
 
     def output(self, *arguments: str, code: int = 0) -> str:
@@ -112,10 +117,11 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
         assert ("east", "config_map", "by-hand") in objects
         assert {"secrets/token/value", "runtime/certs/echo/tls.key"} <= keys.keys()
 
-        checkout.upgrade()
         is_restarted = runtime == "embedded" and version != release.NEWEST
         if is_restarted:
-            checkout.restart_old_supervisor()
+            checkout.upgrade_stopped(version)
+        else:
+            checkout.upgrade()
         checkout.forge("up")
 
         assert checkout.object_ids() == objects
@@ -152,9 +158,10 @@ def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(ver
         checkout.forge("up")
         checkout.forge("evidence", "mark")
 
-        checkout.upgrade()
-        if version != release.NEWEST:
-            checkout.restart_old_supervisor()
+        if version == release.NEWEST:
+            checkout.upgrade()
+        else:
+            checkout.upgrade_stopped(version)
             checkout.forge("evidence", "mark")
         assert checkout.forge("plan")["changes"] == []
         checkout.forge("up")
