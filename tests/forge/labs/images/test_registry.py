@@ -99,7 +99,7 @@ def test_a_cache_outlives_down_and_serves_offline(forge, docker, gateway, tmp_pa
     assert [c["host"] for c in forge.data("cache", "clear", "--dry-run")["caches"]] == [HOST]
     assert "FG0408" in forge("cache", "clear", "other.test", check=2).stderr
     forge("cache", "clear", HOST)
-    assert forge.data("cache", "list") == {"caches": []}
+    assert forge.data("cache", "list")["caches"] == []
 
 
 @pytest.mark.docker
