@@ -123,7 +123,10 @@ def down(
         if state is None:
             return None
         factories = request.factories(lab, state.owner)
-        if location.former_home(state, lab.state_dir) is not None:
+        if (former_home := location.former_home(state, lab.state_dir)) is not None:
+            # The embedded supervisor ends when it misses its folder, which must not happen during the run.
+            if state.runtime and not former_home.exists():
+                factories.host(state.runtime).release()
             add_undo_folders(state, LabFiles(lab.root, lab.state_dir))
             with IMPORT_LOCK:
                 from forge.host.key_material import follow_move
