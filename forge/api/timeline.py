@@ -17,14 +17,10 @@ from forge.api.runner import Runner
 from forge.api.spans import spans_from_log
 from forge.api.traffic import Traffic, sender_of
 from forge.app.faults import checks
-from forge.app.faults.entrances import (
-    Endpoint,
-    OwnConnections,
-    endpoints_since,
-    read_socket_table,
-)
+from forge.app.faults.entrances import OwnConnections
 from forge.app.faults.inject import active_faults
 from forge.app.faults.sent_data import SendWatch
+from forge.app.faults.socket_table import Endpoint, endpoints_since, read_socket_table
 from forge.app.outsiders import OutsiderWatch
 from forge.app.run_options import RunOptions
 from forge.app.services import service_runs

@@ -16,7 +16,7 @@ from collections.abc import Collection
 from contextlib import suppress
 from functools import cache, cached_property
 
-from forge.app.faults.entrances import Endpoint, SocketTable, read_socket_table
+from forge.app.faults.socket_table import Endpoint, SocketTable, read_socket_table
 from forge.app.lab import LocatedLab, open_host
 from forge.app.sibling_ports import sibling_ports
 from forge.errors import ForgeError, Unhealthy

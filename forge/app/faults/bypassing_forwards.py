@@ -5,7 +5,8 @@ A forward enters the pod's network namespace directly, so the node's rules never
 
 from collections.abc import Iterator
 
-from forge.app.faults.entrances import Endpoint, OwnConnections
+from forge.app.faults.entrances import OwnConnections
+from forge.app.faults.socket_table import Endpoint
 from forge.app.faults.view import LabView
 from forge.plan.faults.pod_traffic import PodPlace
 from forge.plan.faults.records import Fault, FaultMode

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import field
 from ipaddress import ip_address
 
+from forge.app.faults.socket_table import Endpoint
 from forge.frozen import Frozen
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
@@ -17,18 +18,9 @@ from forge.plan.resources import ServiceTarget
 from forge.plan.values import Key
 from forge.spec.model import EnvironmentSpec
 from forge.state.model import State
-from forge.threads import IMPORT_LOCK
 
-type Endpoint = tuple[str, int]
 type _Entrance = Callable[[Endpoint], bool]
 _NODE_PORTS = range(30_000, 32_768)
-
-
-class SocketTable(Frozen):
-    """This machine's connections, each as its local and its remote end."""
-
-    open: frozenset[tuple[Endpoint, Endpoint]]
-    closed: frozenset[tuple[Endpoint, Endpoint]]
 
 
 class OwnConnections(Frozen):
@@ -41,50 +33,6 @@ class OwnConnections(Frozen):
 
     endpoints: Collection[Endpoint] | None
     forwards: Mapping[Endpoint, ServiceTarget] = field(default_factory=dict)
-
-
-def read_socket_table() -> SocketTable | None:
-    """Return this machine's network connections, or None if they cannot be read.
-
-    On macOS, for example, only root may read them.
-    """
-    with IMPORT_LOCK:
-        import psutil
-
-    try:
-        sockets = psutil.net_connections("inet")
-    except psutil.Error, OSError:
-        return None
-    is_open = set()
-    is_closed = set()
-    for one in sockets:
-        if one.laddr and one.raddr:
-            ends = (endpoint_of(*one.laddr), endpoint_of(*one.raddr))
-            if one.status == psutil.CONN_TIME_WAIT:
-                is_closed.add(ends)
-            else:
-                is_open.add(ends)
-    return SocketTable(frozenset(is_open), frozenset(is_closed))
-
-
-def endpoint_of(address: str, port: int) -> Endpoint:
-    return address.removeprefix("::ffff:"), port
-
-
-def endpoints_since(before: SocketTable | None, now: SocketTable | None) -> set[Endpoint] | None:
-    """Return the (address, port) ends of the connections that are open, or were made since *before*.
-
-    Both ends are returned, because only the side that closes first keeps its entry in the socket table.
-    Return None if the table cannot be read.
-    """
-    if now is None:
-        return None
-    earlier = set(map(frozenset, before.open | before.closed)) if before else set()
-    endpoints: set[Endpoint] = set()
-    for ends in now.open | now.closed:
-        if ends in now.open or frozenset(ends) not in earlier:
-            endpoints.update(ends)
-    return endpoints
 
 
 def reaches(

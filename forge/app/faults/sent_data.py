@@ -15,7 +15,7 @@ import weakref
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 
-from forge.app.faults.entrances import Endpoint, SocketTable, endpoint_of, read_socket_table
+from forge.app.faults.socket_table import Endpoint, endpoint_of, read_socket_table
 from forge.frozen import Frozen
 from forge.threads import IMPORT_LOCK
 
@@ -46,7 +46,7 @@ class SendWatch:
 
     def __init__(self) -> None:
         self.table = read_socket_table()
-        self._known = _connections(self.table)
+        self._known = self.table.as_known() if self.table else {}
         self._packets = _data_packets()
         self._at_close: dict[_Ends, int] = {}
         self._ended = threading.Event()
@@ -59,11 +59,13 @@ class SendWatch:
     @contextmanager
     def looking_away(self) -> Iterator[None]:
         """Ignore the connections that begin during the block, such as those of Forge's health checks."""
-        before = _connections(read_socket_table())
+        before = read_socket_table()
         try:
             yield
         finally:
-            self._known |= _connections(read_socket_table()) - before
+            if before and (after := read_socket_table()):
+                known = after.as_known()
+                self._known |= {one: known[one] for one in after.new_since(before.as_known())}
 
     def close(self) -> None:
         """Release the older connections, because the fault has ended."""
@@ -74,15 +76,13 @@ class SendWatch:
         packets = self._at_close | packets
         sent = {ends[1] for ends, count in packets.items() if count > self._packets.get(ends, 0)}
         new: set[Endpoint] = set()
-        for ends in _connections(read_socket_table()) - self._known - set(map(frozenset, packets)):
+        table = read_socket_table()
+        connections = table.new_since(self._known) if table else set()
+        for ends in connections - set(map(frozenset, packets)):
             # An embedded service connects from an address of its own.
             if any(address in ("127.0.0.1", "::1") for address, _ in ends):
                 new |= ends
         return SentData(frozenset(sent), frozenset(new))
-
-
-def _connections(table: SocketTable | None) -> set[frozenset[Endpoint]]:
-    return set(map(frozenset, table.open | table.closed)) if table else set()
 
 
 def _own_sockets() -> list[tuple[_Ends, int, socket.AddressFamily]]:
