@@ -29,7 +29,11 @@ def call(server, source):
 
 @pytest.mark.parametrize(("family", "host"), [(socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")])
 def test_a_connection_with_the_ports_of_a_closed_one_is_new(family, host):
-    with socket.create_server((host, 0), family=family) as server:
+    try:
+        server = socket.create_server((host, 0), family=family)
+    except OSError:
+        pytest.skip(f"this machine has no address {host}")
+    with server:
         ends = call(server, (host, 0))
         known = read_socket_table().as_known()
         time.sleep(1.1)  # the age at which Linux reuses the ports
