@@ -27,3 +27,9 @@ def own_host_directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Non
 def brief_uptime(monkeypatch: pytest.MonkeyPatch) -> None:
     """Do not wait for a late crash, in tests whose fake programs have none."""
     monkeypatch.setenv("FORGE_MIN_UPTIME", "0.001")
+
+
+@pytest.fixture
+def no_fsync(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Do not wait for the disk, in tests that run many commands on a fake machine, which never loses power."""
+    monkeypatch.setattr(os, "fsync", lambda _: None)

@@ -12,7 +12,7 @@ from forge.host import git_files
 from tests.forge.app.edited_lab import DB, JOB, PROJECT, RESET, Project
 from tests.forge.kit.compose import write_files
 
-pytestmark = pytest.mark.usefixtures("brief_uptime")
+pytestmark = pytest.mark.usefixtures("brief_uptime", "no_fsync")
 
 
 @pytest.fixture

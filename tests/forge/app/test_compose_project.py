@@ -13,7 +13,7 @@ from forge.plan.compose.compose_project import require_declared_owners
 from forge.plan.values import Key
 from tests.forge.kit.fake_lab import HEAD, FakeLab
 
-pytestmark = pytest.mark.usefixtures("brief_uptime")
+pytestmark = pytest.mark.usefixtures("brief_uptime", "no_fsync")
 
 # As for Compose, the variable wins over the name in the file.
 _COMPOSE = """#!/bin/sh

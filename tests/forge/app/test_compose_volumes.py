@@ -16,7 +16,7 @@ from forge.state.lock import host_directory
 from forge.state.overrides import OVERRIDES_FILE
 from tests.forge.kit.fake_lab import HEAD, FakeLab
 
-pytestmark = pytest.mark.usefixtures("brief_uptime")
+pytestmark = pytest.mark.usefixtures("brief_uptime", "no_fsync")
 
 # The project is `shop`, so that stage has the name that Compose gives a volume without a `name`.
 _COMPOSE = """#!/bin/sh

@@ -14,7 +14,7 @@ from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import HEAD, FakeLab
 from tests.kit.eventually import eventually
 
-pytestmark = pytest.mark.usefixtures("brief_uptime")
+pytestmark = pytest.mark.usefixtures("brief_uptime", "no_fsync")
 
 WEB = {"command": "python3 web.py", "job": False}
 FILES = [
@@ -88,35 +88,34 @@ def test_every_tracked_file_counts_whatever_its_name(project):
     assert project.found() == {"web": sorted(FILES)}
 
 
+COUNTS_EVEN_IF_NEW = [
+    *("new.py", ".env.local", "tests/new.py", "app.yaml", "a.sql", "pages/a.html"),
+    *("local.py", "conf/local.py"),  # these are ignored
+]
+COUNTS_IF_OLD = ["prompts/system.md", "rows.json", "uploads/a.png"]
+NEVER_COUNTS = [
+    *("a.out", "dist/a.js", "node_modules/a/b.js", "made/a.js"),
+    *("junit.xml", "a.log", "dev.sqlite3", ".pytest_cache/v/nodeids"),
+    *("pg/postgresql.conf", "env/lib/a.py", ".web.py.swp"),
+]
+
+
 @pytest.mark.parametrize("has_git", [True, False])
-@pytest.mark.parametrize(
-    ("name", "counts_if_old", "counts_if_new"),
-    [
-        *(
-            (name, True, True)
-            for name in ("new.py", ".env.local", "tests/new.py", "app.yaml", "a.sql", "pages/a.html")
-        ),
-        *((name, True, True) for name in ("local.py", "conf/local.py")),  # these are ignored
-        *((name, True, False) for name in ("prompts/system.md", "rows.json", "uploads/a.png")),
-        *((name, False, False) for name in ("a.out", "dist/a.js", "node_modules/a/b.js", "made/a.js")),
-        *((name, False, False) for name in ("junit.xml", "a.log", "dev.sqlite3", ".pytest_cache/v/nodeids")),
-        *((name, False, False) for name in ("pg/postgresql.conf", "env/lib/a.py", ".web.py.swp")),
-    ],
-)
-def test_an_untracked_file(project, has_git, name, counts_if_old, counts_if_new):
+def test_which_untracked_files_count(project, has_git):
+    names = [*COUNTS_EVEN_IF_NEW, *COUNTS_IF_OLD, *NEVER_COUNTS]
     if not has_git:
         project.leave_git()
     project.edit("pg/PG_VERSION", "env/pyvenv.cfg")
     project.edit(".gitignore", text="*.out\ndist\nlocal.py\nno-git\n")
     project.edit("made/.gitignore", text="*\n!.gitignore\n")
     project.start(web=WEB)
-    project.edit(name, text="first")
-    assert project.found() == ({"web": [name]} if counts_if_new else {})
+    project.edit(*names, text="first")
+    assert project.found() == {"web": sorted(COUNTS_EVEN_IF_NEW)}
     project.start(web=WEB | {"env": {"A": "b"}})
-    project.edit(name, text="first")
+    project.edit(*names, text="first")
     assert project.found() == {}
-    project.edit(name)
-    assert project.found() == ({"web": [name]} if counts_if_old else {})
+    project.edit(*names)
+    assert project.found() == {"web": sorted(COUNTS_EVEN_IF_NEW + COUNTS_IF_OLD)}
 
 
 @pytest.mark.parametrize("sources", [None, ["."]], ids=str)

@@ -13,7 +13,7 @@ from tests.forge.app.edited_lab import JOB, PROJECT, Project
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import HEAD
 
-pytestmark = pytest.mark.usefixtures("brief_uptime")
+pytestmark = pytest.mark.usefixtures("brief_uptime", "no_fsync")
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from forge.app.lab import LabOptions, find
 from forge.errors import UsageError
 from tests.forge.kit.fake_lab import FakeLab, file
 
-pytestmark = pytest.mark.usefixtures("brief_uptime")
+pytestmark = pytest.mark.usefixtures("brief_uptime", "no_fsync")
 
 OWN = file("name: a")
 OTHER = file("name: a", name="ci")
