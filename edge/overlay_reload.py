@@ -14,6 +14,7 @@ from threading import Lock
 
 from watchfiles import awatch
 
+from edge.cancellation import TaskCancelled
 from edge.routing.overlay_store import OverlayStore, OverlayView, ReloadOutcome
 from edge.telemetry.metrics import EdgeMetrics
 from grid.contract.overlay import Overlay
@@ -234,6 +235,7 @@ async def _watch_one(folder: Path, signal: _ChangeSignal, step_ms: int) -> None:
         debounce=10 * step_ms,
         rust_timeout=int(_POLL_S * 1000),
         yield_on_timeout=True,
+        stop_event=TaskCancelled(),
         watch_filter=None,  # an event that is filtered out would postpone the timeout
     )
     async for change in changes:

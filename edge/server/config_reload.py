@@ -16,6 +16,7 @@ from pathlib import Path
 
 from watchfiles import awatch
 
+from edge.cancellation import TaskCancelled
 from edge.config.problems import ConfigRejected
 from edge.server.key_revocation import removed_keys
 from edge.server.runtime_config import RuntimeConfig, digest
@@ -245,6 +246,7 @@ class ConfigReloader:
             poll_delay_ms=_POLL_MS // 10,
             rust_timeout=_POLL_MS,
             yield_on_timeout=True,
+            stop_event=TaskCancelled(),
             watch_filter=None,  # an event that is filtered out would postpone the timeout
         )
         async for _ in changes:

@@ -1,0 +1,20 @@
+"""A file watcher ends with its task, and not at its next timeout."""
+
+import asyncio
+
+from watchfiles import awatch
+
+from edge.cancellation import TaskCancelled
+
+
+async def test_a_cancelled_watcher_does_not_wait_for_its_timeout(tmp_path):
+    async def watch():
+        async for _ in awatch(tmp_path, rust_timeout=90_000, stop_event=TaskCancelled()):
+            pass
+
+    task = asyncio.create_task(watch())
+    await asyncio.sleep(0)
+    await asyncio.to_thread(lambda: None)  # lets the watcher start its own thread
+    task.cancel()
+    await asyncio.wait([task], timeout=60)
+    assert task.cancelled()
