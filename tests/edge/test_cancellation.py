@@ -12,9 +12,9 @@ async def test_a_cancelled_watcher_does_not_wait_for_its_timeout(tmp_path):
         async for _ in awatch(tmp_path, rust_timeout=90_000, stop_event=TaskCancelled()):
             pass
 
-    task = asyncio.create_task(watch())
-    await asyncio.sleep(0)
-    await asyncio.to_thread(lambda: None)  # lets the watcher start its own thread
-    task.cancel()
-    await asyncio.wait([task], timeout=60)
-    assert task.cancelled()
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(watch())
+        await asyncio.to_thread(lambda: None)  # lets the watcher start its own thread
+        task.cancel()
+        await asyncio.wait([task], timeout=60)
+        assert task.cancelled()
