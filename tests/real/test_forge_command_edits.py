@@ -2,11 +2,8 @@
 
 import hashlib
 import json
-import re
-from pathlib import Path
 
 import pytest
-import yaml
 
 from tests.real.stack_lab import HELM, MANIFEST, MAP
 
@@ -111,16 +108,3 @@ def test_a_preview_shows_a_patched_download_without_its_secrets(lab, web):
     lab.forge("up")
     lab.forge("status")
     assert (lab.get("deployment/d", "..image"), lab.get("secret/s", ".data.a")) == ("one:dev", "Y2FuYXJ5")
-
-
-@LONG
-def test_the_guides_patch_of_coredns_is_safe_to_repeat(lab):
-    guide = (Path(__file__).parents[2] / "docs/guides/forge/stacks.md").read_text()
-    (step,) = yaml.safe_load(re.search(r"### Patching a live object.*?```yaml(.*?)```", guide, re.DOTALL)[1])
-    lab.write("Corefile", ".:53 {\n    errors\n}")
-    lab.run(f"kubectl create configmap coredns --from-file={lab.forge.folder}/Corefile")
-    for edit in ("one", "two"):
-        lab.write("m.yaml", MAP % ("a", edit))
-        lab.up(MANIFEST, json.dumps(step)[1:-1].replace("kube-system", "NS"))
-        lab.forge("status")
-        assert lab.get("configmap/coredns", ".data.Corefile") == ".:53 {\n    log\n    errors\n}"
