@@ -1,4 +1,4 @@
-"""Let a thread see that the task which waits for it has been cancelled."""
+"""A stop event for watchfiles, which ends a file watcher as soon as its asyncio task is cancelled."""
 
 import asyncio
 

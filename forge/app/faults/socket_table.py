@@ -38,7 +38,7 @@ class SocketTable(Frozen):
     read_between: tuple[float, float]
 
     def as_known(self) -> dict[Connection, float]:
-        """Return the connections, to compare a later table with."""
+        """Return a baseline for `new_since`: each connection, with the time at which it leaves the table."""
         known = dict.fromkeys(map(frozenset, self.open | self.closed), math.inf)
         for connection in known.keys() & self.timers.keys() - set(map(frozenset, self.open)):
             known[connection] = self.read_between[1] + self.timers[connection] + _ROUNDING_S

@@ -85,7 +85,7 @@ class ClusterReader:
         self._last_log: object = None
         self._missing = MissingWorkloads(name, adapters)
         self._balancers: set[ObjectRef] = set()
-        """The Services that were seen as load balancers. A step's record does not have a Service's type."""
+        """The LoadBalancer Services seen so far, so that a deleted one can still be shown as missing."""
 
     def workloads(self, state: State, desired: Mapping[Key, Desired]) -> tuple[Workload, ...]:
         look = Look(time.time(), faults_ended_at(state))

@@ -12,11 +12,16 @@ from forge.stack.order.flatten import type_of_step
 from forge.state.model import State
 
 _DELETING_TYPES = ("delete", "for-each")
-"""The types of the steps whose records do not say which objects they have deleted."""
+"""The step types that can delete objects. Only forge.yaml says which objects, and the state does not."""
 
 
 class Missing(Frozen):
-    """The step that applied an absent object, and a step that may have deleted it on purpose, if any."""
+    """A Kubernetes object that the lab has applied, and that is no longer in the cluster.
+
+    Attributes:
+        applied_by: The step that applied it.
+        maybe_deleted_by: A step that may have deleted it on purpose. If None, it was deleted outside Forge.
+    """
 
     applied_by: Key
     maybe_deleted_by: Key | None
@@ -90,7 +95,10 @@ class MissingWorkloads:
 
 
 def _may_have_deleted(record: Recorded, desired: Mapping[Key, Desired]) -> bool:
-    """Whether a step may have deleted objects, of which neither its record nor forge.yaml tells."""
+    """Return True if a step may have deleted objects, and the monitor cannot find out which.
+
+    That is an `exec` step that has not finished, or a deleting step that was edited or has not been read.
+    """
     step_type = type_of_step(record.key)
     if step_type == "exec":  # what a command has changed is recorded when it ends
         return record.phase is not RecordPhase.CREATED

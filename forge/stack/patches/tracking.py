@@ -46,7 +46,7 @@ def note_originals(
 
 
 def _has_written(entry: PatchedObject, change: Overwrite) -> bool:
-    """Whether the value that *change* replaces is the one that the patch of *entry* has set."""
+    """Return True if *change* overwrites a value that another patch, recorded in *entry*, has set."""
     return any(one.path == change.path and one.new == change.old for one in entry.overwrites)
 
 
