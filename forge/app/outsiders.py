@@ -118,7 +118,8 @@ class OutsiderWatch:
             self._table = None
             return found
         before = self._table or table
-        closed = _local_ports(table.closed - before.closed - before.open)
+        new = table.new_since(before.as_known())
+        closed = _local_ports([ends for ends in table.closed if frozenset(ends) in new])
         self._table = table
         for name, listener in held:
             if any(listener.address in ends for ends in table.open | table.closed):
