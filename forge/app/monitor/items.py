@@ -16,7 +16,7 @@ from forge.frozen import Frozen
 from forge.plan.details import Mark
 from forge.plan.faults.records import POD, FaultMode, TargetType
 from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
-from forge.plan.values import Key, Phase, Recorded, RecordPhase
+from forge.plan.values import Key, Phase, Verb
 from forge.render import details
 from forge.spec.model import EnvironmentSpec
 from forge.stack.pods.pod_containers import SYSTEM_NAMESPACES
@@ -56,8 +56,10 @@ class LabObservations(Frozen):
         recorded = (key.name for key in self.state.resources if key.kind == kind)
         return list(dict.fromkeys((*declared, *recorded)))
 
-    def is_changing(self, item_id: str) -> bool:
-        return self.run is not None and any(a.key == item_id for a in self.run.active)
+    def action_on(self, item_id: str) -> str | None:
+        """Return the verb of the action that a command is applying to an item now, if there is one."""
+        active = self.run.active if self.run else ()
+        return next((action.verb for action in active if action.key == item_id), None)
 
 
 def items(found: LabObservations) -> Iterator[Item]:
@@ -183,8 +185,11 @@ def _forward_verdict(found: LabObservations, live: LiveForward, address: str) ->
 def _recorded_verdict(found: LabObservations, key: Key) -> Verdict | None:
     """Return the verdict on a resource that is changing, not created or stopped, and otherwise None."""
     record = found.state.resources.get(key)
-    if found.is_changing(str(key)):
-        return ItemHealth.STARTING, _activity(record), ""
+    verb = found.action_on(str(key))
+    if verb == Verb.REMOVE:
+        return ItemHealth.REMOVING, "removing", ""
+    if verb is not None:
+        return ItemHealth.STARTING, "starting", ""
     if record is None:
         return ItemHealth.ABSENT, "not created", ""
     if record.stopped:
@@ -202,10 +207,6 @@ def _cluster(found: LabObservations, name: str, result: Result[tuple[Workload, .
     if result.value is None:
         return ItemHealth.UNKNOWN, "reading", ""
     return ItemHealth.HEALTHY, "running", ""
-
-
-def _activity(record: Recorded | None) -> str:
-    return "removing" if record and record.phase is RecordPhase.REMOVING else "starting"
 
 
 def _workloads(found: LabObservations, cluster: Item, live: tuple[Workload, ...] | None) -> Iterator[Item]:
@@ -264,7 +265,7 @@ def _services(found: LabObservations) -> Iterator[Item]:
         if has_ended and item.health is ItemHealth.FAILING:
             advice = f"`praxis-forge service start {name}` starts it"
             item = replace(item, reason="; ".join(filter(None, (item.reason, advice))))
-        is_old = is_read and live is not None and live.is_old and not found.is_changing(item.id)
+        is_old = is_read and live is not None and live.is_old and found.action_on(item.id) is None
         yield replace(item, caption=address, attached=on_lab_network, has_ended=has_ended, is_old=is_old)
 
 

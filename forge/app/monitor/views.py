@@ -13,6 +13,7 @@ class ItemHealth(StrEnum):
 
     HEALTHY = "healthy"
     STARTING = "starting"
+    REMOVING = "removing"
     FAILING = "failing"
     FAULTED = "faulted"  # by an injected fault
     STOPPED = "stopped"  # on request

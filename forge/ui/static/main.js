@@ -8,7 +8,7 @@ import { count } from "./text.js";
 import { drawRun, drawTimeline } from "./timeline.js";
 import { drawWires } from "./wires.js";
 
-const HEALTHS = ["healthy", "starting", "failing", "stopped", "unknown", "absent"];
+const HEALTHS = ["healthy", "starting", "removing", "failing", "stopped", "unknown", "absent"];
 const ANSWER_WITHIN_MS = 7000;
 const TYPING_PAUSE_MS = 250;
 

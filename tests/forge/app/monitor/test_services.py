@@ -6,7 +6,10 @@ import pytest
 
 from forge.api import open_lab
 from forge.app.masker import Masker
+from forge.app.monitor.items import LabObservations, items
+from forge.app.monitor.polled_value import Result
 from forge.app.monitor.services import ServiceReader
+from forge.app.monitor.views import Run, RunningAction
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import FakeLab, file
 from tests.forge.kit.praxis_forge import Forge
@@ -45,6 +48,16 @@ def test_a_clean_exit_is_a_failure_only_for_a_server(tmp_path):
             )
     finally:
         forge("down")
+
+
+@pytest.mark.parametrize(("verb", "health"), [("create", "starting"), ("remove", "removing")])
+def test_a_service_shows_what_a_command_is_doing_to_it(tmp_path, verb, health):
+    lab = FakeLab(tmp_path)
+    lab.write(file("name: a"))
+    lab.up()
+    run = Run("a command", 0, total=1, active=(RunningAction("service/a", verb, 0),))
+    (service,) = items(LabObservations(None, lab.lab.state(), run, Result(), {}, None, Result()))
+    assert (service.health, service.summary) == (health, health)
 
 
 def test_a_service_that_has_just_crashed_is_unhealthy_from_the_first_reading(tmp_path, monkeypatch):
