@@ -302,7 +302,7 @@ def stored_usd(store):
 @pytest.mark.parametrize("priced_by", ["quota", pytest.param("tariff", marks=pytest.mark.long)])
 async def test_an_idle_gateway_sends_the_spend_of_an_outage(service, tmp_path, priced_by):
     """Without a tariff, only the unsent spend makes an idle gateway open its usage file."""
-    starting = service.gateway("a")
+    starting = service.gateway("a", on_store_failure="local")
     if priced_by == "quota":
         store = {"url": service.store.url, **PATIENT}
         prices = {"*": {"input": 10_000, "output": 10_000}}
@@ -314,7 +314,7 @@ async def test_an_idle_gateway_sends_the_spend_of_an_outage(service, tmp_path, p
         await gateway.ask()
         assert await spent(gateway) == 1
         service.store.kill()
-        await gateway.ask()
+        assert await gateway.statuses(1) == [200]
         assert await spent(gateway) == 2
         service.store.start()
         await soon(lambda: stored_usd(service.store) == 2, "the store has both requests")
