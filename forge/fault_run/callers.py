@@ -67,6 +67,7 @@ class CallGraph(Frozen):
         lasting: The calls that kept one connection open the whole time.
         as_host: The calls that use a port of this machine, where a fault cannot tell the callers apart.
         presumed: The calls that were not seen, but follow from a silent worker's `depends_on`.
+        entrances: The parts that this machine calls, as with the run's own requests.
     """
 
     parts: Mapping[str, Part] = field(default_factory=dict)
@@ -77,6 +78,7 @@ class CallGraph(Frozen):
     lasting: frozenset[Call] = frozenset()
     as_host: frozenset[Call] = frozenset()
     presumed: frozenset[Call] = frozenset()
+    entrances: frozenset[str] = frozenset()
 
     def service_of(self, name: str) -> str:
         return self.parts[name].service if name in self.parts else name
@@ -93,9 +95,11 @@ class CallGraph(Frozen):
         return [caller for caller in self.services_of(names) if caller != service]
 
     def only_way_to(self, service: str) -> str:
-        """Return the only caller of a service, or "" if it has several or is called from this machine."""
+        """Return the caller through which each request to a service must pass, or "" if there is none."""
         callers = self.callers(service)
-        return callers[0] if len(callers) == 1 and callers != [HOST] else ""
+        if len(callers) != 1 or service in self.services_of(self.entrances):
+            return ""
+        return callers[0] if callers[0] in self.services_of(self.listeners) else ""
 
     def callers_as_host(self, service: str) -> set[str]:
         """Return the callers of a service that a fault sees as this machine, including HOST itself."""
@@ -166,7 +170,8 @@ def call_graph(parts: Sequence[Part], first: CallSnapshot, last: CallSnapshot) -
         by_name, frozenset(calls), frozenset(members), unobserved, listeners, frozenset(lasting), as_host
     )
     presumed = _presumed_calls(graph, last)
-    return replace(graph, calls=graph.calls | presumed, presumed=presumed)
+    entrances = frozenset(call.callee for call in last.calls if call.caller == HOST)
+    return replace(graph, calls=graph.calls | presumed, presumed=presumed, entrances=entrances)
 
 
 def _presumed_calls(graph: CallGraph, last: CallSnapshot) -> frozenset[Call]:

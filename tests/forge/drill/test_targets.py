@@ -114,3 +114,16 @@ def test_a_service_that_neither_listens_nor_calls_is_a_caller_of_its_dependencie
 def test_a_worker_beside_a_server_may_have_failed_the_requests_too():
     only_servers_listen = replace(SHOP, listeners=SHOP.listeners - {"worker"})
     assert [only_servers_listen.only_way_to(name) for name in ("db", "redis", "app")] == ["", "app", "proxy"]
+
+
+@pytest.mark.parametrize(
+    ("calls", "silent", "way"),
+    [
+        pytest.param("machine/host>web web>api", set(), "web", id="the only caller"),
+        pytest.param("machine/host>api web>api", set(), "", id="the requests go straight to the target"),
+        pytest.param("web>api", {"web"}, "", id="no request can enter the caller"),
+    ],
+)
+def test_requests_fail_through_a_caller_only_if_they_must_pass_it(calls, silent, way):
+    found = graph(calls, short=["machine/host>web", "machine/host>api"])
+    assert replace(found, listeners=found.listeners - silent).only_way_to("api") == way
