@@ -4,7 +4,6 @@ A restart runs an entrypoint again, so nothing is restarted without permission. 
 replicated store and services with data in memory are left alone.
 """
 
-import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import field, replace
@@ -13,10 +12,8 @@ from forge.errors import Unhealthy
 from forge.fault_run.callers import CallGraph, suspects
 from forge.fault_run.rejections import RateLimit
 from forge.fault_run.rounds import Rounds
-from forge.fault_run.waits import START_S, Judge, hold
+from forge.fault_run.waits import Judge, await_listening
 from forge.frozen import Frozen
-
-_POLL_S = 0.5
 
 
 class Diagnosis(Frozen):
@@ -169,10 +166,7 @@ class Repairer:
 
     def _await_servers(self, services: Sequence[str]) -> None:
         """Wait until restarted servers listen. The next suspect would get the blame for a slow start."""
-        servers = self._graph.listeners.intersection(self._graph.replicas(services))
-        deadline = time.monotonic() + START_S
-        while servers and self._rounds.not_listening(servers) and time.monotonic() < deadline:
-            hold(_POLL_S)
+        await_listening(self._rounds, self._graph.listeners.intersection(self._graph.replicas(services)))
 
 
 def _ends_search(problem: str) -> bool:

@@ -6,7 +6,7 @@ request that was sent.
 
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future
 
 import httpx
@@ -361,6 +361,13 @@ class _Deadline:
         if self._start_limit is not None and (limits or self._is_starting):
             self._at = max(self._at, min(now + self._recovery_s, self._start_limit))
         self._is_starting = bool(limits) and now < (self._start_limit or 0.0)
+
+
+def await_listening(rounds: Rounds, servers: Collection[str]) -> None:
+    """Wait until each of these services, which have just been started, listens on a port or has exited."""
+    deadline = time.monotonic() + START_S
+    while servers and rounds.not_listening(servers) and time.monotonic() < deadline:
+        hold(_POLL_S)
 
 
 def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:

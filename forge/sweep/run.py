@@ -21,7 +21,7 @@ from forge.fault_run.rejections import credentials_note
 from forge.fault_run.repair import Repairer
 from forge.fault_run.reset import ResetMethod
 from forge.fault_run.rounds import Rounds
-from forge.fault_run.waits import Aftermath, Judge, Timing, failure_text, hold
+from forge.fault_run.waits import Aftermath, Judge, Timing, await_listening, failure_text, hold
 from forge.plan.faults.records import FaultMode
 from forge.plan.values import Phase
 from forge.sweep.carryover import (
@@ -282,6 +282,10 @@ class Sweep:
         else:
             row = with_remarks(row, remarks)
         self._tries.append(period)
+        # A replica may have hidden that the target is still starting. The next fault could then crash it.
+        service = experiment.target.removeprefix("service/")
+        if restarts and not self._damage and not self._may_reset and self._layout.ports.get(service):
+            await_listening(self._rounds, [service])
         return row
 
     def _explained(self, row: Row, began: float, after: Aftermath) -> Row:

@@ -111,6 +111,7 @@ class ScriptedLab:
         self.kept_logs = []
         self.restarts = []
         self.well_at = math.inf
+        self.listens_at = 0.0
         monkeypatch.setenv("FORGE_MIN_UPTIME", "4")
         for module in (run, waits):
             monkeypatch.setattr(module, "time", self.traffic)
@@ -172,6 +173,9 @@ class ScriptedLab:
 
     def has_lost_a_server(self):
         return self.row.live.phase is Phase.FAILED
+
+    def not_listening(self, names):
+        return list(names) if self.traffic.now < self.listens_at else []
 
     def policy_restarts(self):
         return self.restarts

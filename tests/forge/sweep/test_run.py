@@ -330,3 +330,13 @@ def test_a_pod_hangs_until_its_readiness_probe_could_notice(lab, probe_hold, is_
     lab.sweep._timing = replace(TIMING, is_hold_chosen=is_chosen)
     (row,) = swept(lab, [replace(POD, probe_hold=probe_hold)], [Effect(7)])
     assert (row.outcome, "needs --hold 12s" in "".join(row.notes)) == (outcome, advice)
+
+
+@pytest.mark.parametrize(
+    ("first", "is_awaited"), [(A, True), (DB, False)], ids=["a server", "it never listened"]
+)
+def test_without_a_reset_the_next_fault_waits_until_a_killed_server_listens(lab, first, is_awaited):
+    lab.survey = NEVER_RESET
+    lab.listens_at = lab.traffic.now + 90
+    assert outcomes(swept(lab, [first, POD], [HARMLESS, HARMLESS])) == "unaffected unaffected"
+    assert (lab.traffic.spans[-1].at >= lab.listens_at) is is_awaited
