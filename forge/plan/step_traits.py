@@ -18,6 +18,10 @@ def runs_a_command(desired: Desired) -> bool:
     return any(leaf.RUNS_COMMAND for leaf in _leaves(desired))
 
 
+def deletes_objects(desired: Desired) -> bool:
+    return any(leaf.DELETES for leaf in _leaves(desired))
+
+
 def only_applies(desired: Desired) -> bool:
     """Return True if a step changes no Kubernetes object but those that it declares."""
     return not any(leaf.RUNS_COMMAND or leaf.PATCHES or leaf.DELETES for leaf in _leaves(desired))

@@ -22,14 +22,20 @@ from forge.plan.interfaces.resource_kind import (
 )
 from forge.plan.objects import CommandEdit
 from forge.plan.resources import Driver, StepResource
-from forge.plan.step_traits import copies_an_object, has_passed, only_waits, runs_a_command, uses_programs
+from forge.plan.step_traits import (
+    copies_an_object,
+    has_passed,
+    only_waits,
+    runs_a_command,
+    uses_programs,
+)
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import is_skipped
 from forge.spec.stacks import ForEachStep, Step
 from forge.stack.changes.command_edits import EditWatch, awaited_steps
 from forge.stack.changes.fingerprint import fingerprint
-from forge.stack.changes.step_drift import check_drift, checked_edit_of
+from forge.stack.changes.step_drift import check_drift, checked_edit_of, undone_deletion
 from forge.stack.exec.commands import first_captures
 from forge.stack.exec.undo import is_lost, run_undos, undo_replaced
 from forge.stack.expand import expand_resource
@@ -280,14 +286,18 @@ def _view(resource: StepResource, context: ApplyContext) -> ClusterView:
 
 
 def has_drifted(
-    record: Recorded, desired: Mapping[Key, Desired], lab: LabAdapters, held: Collection[str]
+    key: Key,
+    records: Mapping[Key, Recorded],
+    desired: Mapping[Key, Desired],
+    lab: LabAdapters,
+    held: Collection[str],
 ) -> bool:
+    record = records[key]
     # This check sees one record at a time. The objects that this step's command changed therefore count as
     # drifted in their own steps, which were applied again. So the command must run again too.
-    if record.edits:
+    if record.edits or undone_deletion(key, records, desired, lab):
         return True
-    records = {record.key: record}
-    return dict(check_drift(str(record.key.cluster), records, desired, lab, held)) != records
+    return dict(check_drift(str(key.cluster), {key: record}, desired, lab, held)) != {key: record}
 
 
 def is_outdated_by_others(desired: Desired, lab: LabAdapters) -> bool:

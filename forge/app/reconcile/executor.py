@@ -299,7 +299,7 @@ class Executor:
         """
         kind, state = catalog.KINDS[key.kind], self._journal.state
         return isinstance(kind, SequenceKind) and kind.has_drifted(
-            state.resources[key], self.desired, self._tools.lab, faulted_uids(state.faults)
+            key, state.resources, self.desired, self._tools.lab, faulted_uids(state.faults)
         )
 
     def _apply(self, change: Change, desired: Desired, apply_context: ApplyContext) -> ApplyResult:

@@ -284,9 +284,14 @@ class SequenceKind(Protocol):
     """A kind whose resources are applied one after another in a cluster, as stack steps are."""
 
     def has_drifted(
-        self, record: Recorded, desired: Mapping[Key, Desired], lab: LabAdapters, held: Collection[str]
+        self,
+        key: Key,
+        records: Mapping[Key, Recorded],
+        desired: Mapping[Key, Desired],
+        lab: LabAdapters,
+        held: Collection[str],
     ) -> bool:
-        """Return True if one of the resource's objects was modified outside Forge.
+        """Return True if one of its objects was modified outside Forge, or one that it deletes is back.
 
         *held* has the UIDs of the workloads with an active fault, which are ignored.
         """

@@ -13,6 +13,7 @@ from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.resources import StepResource
+from forge.plan.step_traits import deletes_objects
 from forge.plan.values import Desired, Key, Recorded, RecordPhase
 from forge.stack.changes.command_edits import is_as_edited, last_edits
 from forge.stack.expand import expand_resource
@@ -109,7 +110,9 @@ def check_drift(  # noqa: PLR0913 - independent options
             on_missing(key, ref)
         intact = not changed
         written = all(files.exists(name) for kind, name in record.outputs if kind != "zone")
-        edited = edit_of(steps[key], lab) if is_current else ""
+        edited = (
+            (undone_deletion(key, records, desired, lab) or edit_of(steps[key], lab)) if is_current else ""
+        )
         if changed or edited:
             on_change(key, _modified(changed) if changed else reported(edited))
         if key in steps and not partial and _has_untracked_release(record, steps[key], view):
@@ -118,6 +121,31 @@ def check_drift(  # noqa: PLR0913 - independent options
             yield key, record
         elif intact or record.releases or record.outputs or any(ref in now for ref in record.objects):
             yield key, replace(record, fingerprint="")
+
+
+def undone_deletion(
+    key: Key, records: Mapping[Key, Recorded], desired: Mapping[Key, Desired], lab: LabAdapters
+) -> str:
+    """Return why a step must delete again, if an earlier step has brought one of its objects back, or ""."""
+    if not deletes_objects(desired[key]):
+        return ""
+    cluster = str(key.cluster)
+    steps = steps_of(cluster, desired)
+    kube = lab.kube(cluster)
+    deleted = identities(ClusterView(steps[key], lab, kube, records, Event()).deleted_by(steps[key]))
+    applied: dict[Identity, ObjectRef] = {}
+    is_earlier = True
+    for other in steps:
+        is_earlier = is_earlier and other != key
+        for ref in records[other].objects if other in records else ():
+            if not is_earlier:
+                applied.pop(ref.identity, None)  # it is applied again on purpose
+            elif ref.identity in deleted or replace(ref, name="").identity in deleted:
+                applied[ref.identity] = ref
+    # `observe_objects` takes a Job that deletes itself for present.
+    now = observe_objects(kube, [ref for ref in applied.values() if not ref.is_self_deleting])
+    back = [str(ref) for ref, live in now.items() if live.uid == ref.uid]
+    return f"{min(back)}, which it deletes, exists again" if back else ""
 
 
 def _has_untracked_release(record: Recorded, step: StepResource, view: Callable[[], ClusterView]) -> bool:

@@ -3,7 +3,9 @@
 import json
 
 import pytest
+from kubernetes.client import CoreV1Api
 
+from forge.api import open_lab
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.runtime_labs import write_lab
 
@@ -166,3 +168,22 @@ def test_a_kubeconfig_waits_for_its_account(forge):
     )
     forge("up")
     assert (forge.folder / ".forge/runtime/late").exists()
+
+
+def test_start_does_not_bring_back_what_a_step_deletes(forge):
+    maps = [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}} for name in ("old", "tmp")]
+    (forge.folder / "maps.yaml").write_text("".join(f"---\n{json.dumps(one)}\n" for one in maps))
+    # After `start`, the manifest is applied again, because the command has changed one of its objects.
+    steps = [
+        {"type": "manifest", "path": "maps.yaml"},
+        shell("kubectl delete configmap/tmp"),
+        {"type": "delete", "resource": "configmap/old"},
+    ]
+    write(forge, spoke=steps)
+    forge("up")
+    forge("stop")
+    forge("start")
+    with open_lab(forge.folder, runtime="embedded") as lab:
+        left = CoreV1Api(lab.kube("spoke")).list_namespaced_config_map("default").items
+    assert {"old", "tmp"}.isdisjoint(one.metadata.name for one in left)
+    assert "No changes" in forge("plan").stdout
