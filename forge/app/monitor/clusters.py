@@ -13,14 +13,14 @@ from functools import partial
 from forge.app.adapters import namespaces
 from forge.app.logs.pod_logs import stored_lines
 from forge.app.masker import Masker
-from forge.app.monitor.missing import Missing, MissingWorkloads
+from forge.app.monitor.missing import MISSING, LabFiles, Missing, MissingWorkloads
 from forge.app.monitor.operands import other_verdicts
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
-from forge.app.readiness.single_look import Look, faults_ended_at, restores
+from forge.app.readiness.single_look import Look, fault_ends, faults_ended_at, restores
 from forge.app.secrets import add_cluster_secrets, add_pod_values
 from forge.app.workloads import unless_refused
 from forge.frozen import Frozen
-from forge.plan.faults.reach import has_touched
+from forge.plan.faults.reach import last_touched_at
 from forge.plan.faults.records import FaultTarget, TargetType
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
@@ -87,7 +87,9 @@ class ClusterReader:
         self._balancers: set[ObjectRef] = set()
         """The LoadBalancer Services seen so far, so that a deleted one can still be shown as missing."""
 
-    def workloads(self, state: State, desired: Mapping[Key, Desired]) -> tuple[Workload, ...]:
+    def workloads(
+        self, state: State, desired: Mapping[Key, Desired], files: LabFiles
+    ) -> tuple[Workload, ...]:
         look = Look(time.time(), faults_ended_at(state))
         kube, driver = self._adapters.kube(self._name), self._adapters.clusters.driver(self._name)
         spaces = self._namespaces(state)
@@ -110,25 +112,27 @@ class ClusterReader:
             for one in objects:
                 add_pod_values(known, one["spec"].get("template", one))
         restored = restores(state)
+        ends = fault_ends(state)
         others = other_verdicts(self._adapters, state, self._name, desired, look)
         found: tuple[Workload, ...] = ()
         for one in objects:
             ref = ObjectRef.of(one)
             its_pods = pods.get(ref.identity[1:], ())
-            verdict = others.pop(ref, None) or look.judge(program_of(one, its_pods))
             targets = [workload_id(self._name, ObjectRef.of(part)) for part in (one, *its_pods)]
-            times = (at for name, at in restored.items() if has_touched(name, self._name, targets))
-            found += (_workload(one, its_pods, verdict, look.at, max(times, default=0.0)),)
+            own_look = Look(look.at, last_touched_at(ends, self._name, targets))
+            verdict = others.pop(ref, None) or own_look.judge(program_of(one, its_pods))
+            restored_at = last_touched_at(restored, self._name, targets)
+            found += (_workload(one, its_pods, verdict, look.at, restored_at),)
         services = _list(kube, "services", spaces)
         balancers = [one for service in services for one in _load_balancer(self._name, service, all_pods)]
         self._balancers.update(one.ref for one in balancers)
-        listed = {one.ref.address for one in found} | {ObjectRef.of(one).address for one in services}
-        absent = [
-            ref
-            for ref in (*recorded_workloads(state, self._name), *self._balancers)
-            if ref.address not in listed
-        ]
-        for ref, missing in self._missing.among(absent, state, desired).items():
+        # A CronJob has no health of its own, and so is shown only if it is missing.
+        cron_jobs = [ref for ref in _recorded_objects(state, self._name) if ref.kind == "CronJob"]
+        untiled = [*services, *(_list(kube, "cronjobs.batch", spaces) if cron_jobs else ())]
+        listed = {one.ref.address for one in found} | {ObjectRef.of(one).address for one in untiled}
+        expected = (*recorded_workloads(state, self._name), *self._balancers, *cron_jobs)
+        absent = [ref for ref in expected if ref.address not in listed]
+        for ref, missing in self._missing.among(absent, state, files).items():
             found += (_missing_workload(ref, missing),)
             others.pop(ref, None)
         found += tuple(balancers)
@@ -288,10 +292,14 @@ def workload_id(cluster: str, ref: ObjectRef) -> str:
 
 
 def recorded_workloads(state: State, cluster: str) -> Iterator[ObjectRef]:
-    """Yield the workloads, Jobs and pods that the lab's steps have applied to a cluster."""
+    """Return the workloads, Jobs and pods that the lab's steps have applied to a cluster."""
+    return (ref for ref in _recorded_objects(state, cluster) if (ref.api_version, ref.kind) in KINDS)
+
+
+def _recorded_objects(state: State, cluster: str) -> Iterator[ObjectRef]:
     for key, record in state.resources.items():
         if key.cluster == cluster:
-            yield from (ref for ref in record.objects if (ref.api_version, ref.kind) in KINDS)
+            yield from record.objects
 
 
 def _list(kube: Kube, resource: str, spaces: Iterable[str]) -> list[Object]:
@@ -332,11 +340,9 @@ def _workload(
 
 
 def _missing_workload(ref: ObjectRef, missing: Missing) -> Workload:
-    if step := missing.maybe_deleted_by:
-        reason = f"it is gone; {step} may have deleted it on purpose"
-        return Workload(ref, ItemHealth.UNKNOWN, "missing", reason)
-    reason = f"it was deleted outside Forge, after {missing.applied_by} applied it"
-    return Workload(ref, ItemHealth.FAILING, "missing", reason)
+    if missing.doubt:
+        return Workload(ref, ItemHealth.UNKNOWN, MISSING, f"it is gone, and {missing.doubt}")
+    return Workload(ref, ItemHealth.FAILING, MISSING, f"it was deleted after {missing.applied_by} applied it")
 
 
 def _load_balancer(cluster: str, service: Object, pods: Iterable[Object]) -> Iterator[Workload]:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from forge.app.monitor.clusters import Workload, recorded_workloads, workload_id
 from forge.app.monitor.drift import Drift, item_of
 from forge.app.monitor.forwards import LiveForward
+from forge.app.monitor.missing import MISSING
 from forge.app.monitor.polled_value import Result
 from forge.app.monitor.services import NOT_CHECKED, LiveService
 from forge.app.monitor.views import Item, ItemHealth, Run
@@ -66,7 +67,7 @@ def items(found: LabObservations) -> Iterator[Item]:
     """Yield each cluster, workload, load balancer, forward and service with its health and active faults.
 
     A fault's target is `faulted`. But if the fault leaves it running, as a delay does, a failure still shows,
-    and its summary names the fault.
+    and its summary names the fault. A deleted target is failing too, except for a pod, which a kill deletes.
     """
     by_name = {fault.name: fault for fault in found.state.faults}
     by_target: dict[str, list[str]] = {}
@@ -77,7 +78,7 @@ def items(found: LabObservations) -> Iterator[Item]:
         names = tuple(by_target.get(item.id, ()))
         outcomes = dict.fromkeys(by_name[name].mode.outcome for name in names)
         fault = by_name.get(item.id)
-        if fault is not None:
+        if fault is not None and (item.summary != MISSING or item.caption == POD):
             outcome = "killed" if fault.mode is FaultMode.KILL else fault.mode.outcome
             yield replace(
                 item,
@@ -231,7 +232,6 @@ def _workloads(found: LabObservations, cluster: Item, live: tuple[Workload, ...]
             if name == cluster.name:
                 how = "deleted" if is_deleted else "modified"
                 drift[workload_id(name, ref)] = (f"it was {how} outside Forge, after {step} applied it",)
-                workloads.setdefault(workload_id(name, ref), Workload(ref, ItemHealth.FAILING, "missing"))
     own = {ref.namespace for ref in recorded_workloads(found.state, cluster.name)}
     for item_id, one in sorted(workloads.items()):
         yield Item(
@@ -280,7 +280,7 @@ def _service(found: LabObservations, key: Key) -> Verdict:
     if found.run and is_down:
         return ItemHealth.UNKNOWN, "reading", ""
     if service is None:
-        return ItemHealth.FAILING, "missing", "it was removed outside Forge"
+        return ItemHealth.FAILING, MISSING, "it was removed outside Forge"
     live = service.live
     if service.probe is not None and not service.probe.ok:
         return ItemHealth.FAILING, "unhealthy", service.probe.detail

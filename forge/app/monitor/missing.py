@@ -1,6 +1,6 @@
-"""Find the workloads that a lab has recorded and its cluster lacks, at each health check of the page."""
+"""Find the workloads that a lab has recorded and its cluster lacks, by the drift check that `status` uses."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from forge.frozen import Frozen
 from forge.plan.faults.records import faulted_uids
@@ -11,8 +11,23 @@ from forge.stack.changes.step_drift import check_drift
 from forge.stack.order.flatten import type_of_step
 from forge.state.model import State
 
+MISSING = "missing"
+"""The summary of an item that should exist, and does not."""
 _DELETING_TYPES = ("delete", "for-each")
-"""The step types that can delete objects. Only forge.yaml says which objects, and the state does not."""
+
+
+class LabFiles(Frozen):
+    """The present version of a lab's forge.yaml and state.
+
+    Attributes:
+        stamp: Changes whenever one of these files does.
+        is_busy: True if a command holds the lab's lock.
+        read_desired: Returns the resources of forge.yaml, or none if it cannot be loaded. It is slow.
+    """
+
+    stamp: object
+    is_busy: bool
+    read_desired: Callable[[], Mapping[Key, Desired]]
 
 
 class Missing(Frozen):
@@ -20,61 +35,61 @@ class Missing(Frozen):
 
     Attributes:
         applied_by: The step that applied it.
-        maybe_deleted_by: A step that may have deleted it on purpose. If None, it was deleted outside Forge.
+        doubt: Why it cannot be told yet whether the lab has deleted it on purpose, or "".
     """
 
     applied_by: Key
-    maybe_deleted_by: Key | None
+    doubt: str
 
 
 class MissingWorkloads:
-    """Remembers which of a cluster's workloads were deleted outside Forge, so that they stay on the page."""
+    """Tells which of a cluster's absent workloads should exist. It asks again only after a change."""
 
     def __init__(self, cluster: str, adapters: LabAdapters) -> None:
         self._cluster = cluster
         self._adapters = adapters
         self._found: dict[ObjectRef, Missing] = {}
-        self._judged: object = None
+        self._question: object = None
 
     def among(
-        self, absent: Collection[ObjectRef], state: State, desired: Mapping[Key, Desired]
+        self, absent: Collection[ObjectRef], state: State, files: LabFiles
     ) -> Mapping[ObjectRef, Missing]:
-        """Return the recorded and *absent* workloads, except those that a step is known to have deleted."""
+        """Return the recorded and *absent* workloads, except those that a step deletes."""
         addresses = {ref.address for ref in absent}
-        self._found = {ref: one for ref, one in self._found.items() if ref.address in addresses}
+        question = (addresses, files.stamp, files.is_busy)
+        if question != self._question:
+            self._found = self._judge(addresses, state, files) if addresses else {}
+            self._question = question
+        return self._found
+
+    def _judge(
+        self, addresses: Collection[object], state: State, files: LabFiles
+    ) -> dict[ObjectRef, Missing]:
         records = {
             key: one
             for key, one in state.resources.items()
             if (key.kind, key.cluster) == ("step", self._cluster)
         }
-        question = (
-            addresses,
-            state.generation,
-            [desired[key].fingerprint for key in records if key in desired],
-        )
-        if addresses and question != self._judged:
-            self._judge(addresses, records, state, desired)
-        self._judged = question
-        return self._found
+        desired = files.read_desired()
+        running = [
+            key for key, one in records.items() if files.is_busy and one.phase is not RecordPhase.CREATED
+        ]
+        doubt = ""
+        if running:  # what a step has deleted is recorded when it ends
+            doubt = f"{running[0]} is still running"
+        elif not desired and any(type_of_step(key) in _DELETING_TYPES for key in records):
+            doubt = "only forge.yaml can tell whether a step deletes it"
 
-    def _judge(
-        self,
-        addresses: Collection[object],
-        records: Mapping[Key, Recorded],
-        state: State,
-        desired: Mapping[Key, Desired],
-    ) -> None:
-        unknown = [key for key, record in records.items() if _may_have_deleted(record, desired)]
-        # An edited step must not excuse an object that only its new version deletes.
-        known = {key: one for key, one in desired.items() if key not in unknown}
-        certain = {ref: one for ref, one in self._found.items() if one.maybe_deleted_by is None}
-        found = dict(certain)
-        for step, recorded in self._missing(records, state, known):
+        found = {}
+        for step, recorded in self._missing(records, state, desired):
             ref = ObjectRef(*recorded.address)
-            is_applied = records[step].phase is RecordPhase.CREATED
-            if ref.address in addresses and is_applied and ref not in certain:
-                found[ref] = Missing(step, unknown[0] if unknown else None)
-        self._found = found
+            # An object without a UID was only about to be created.
+            if ref.address not in addresses or not recorded.uid:
+                continue
+            is_known = ref in self._found and not self._found[ref].doubt
+            if is_known or step not in running:
+                found[ref] = Missing(step, "" if is_known else doubt)
+        return found
 
     def _missing(
         self, records: Mapping[Key, Recorded], state: State, desired: Mapping[Key, Desired]
@@ -92,15 +107,3 @@ class MissingWorkloads:
         )
         list(checks)
         return missing
-
-
-def _may_have_deleted(record: Recorded, desired: Mapping[Key, Desired]) -> bool:
-    """Return True if a step may have deleted objects, and the monitor cannot find out which.
-
-    That is an `exec` step that has not finished, or a deleting step that was edited or has not been read.
-    """
-    step_type = type_of_step(record.key)
-    if step_type == "exec":  # what a command has changed is recorded when it ends
-        return record.phase is not RecordPhase.CREATED
-    is_known = record.key in desired and desired[record.key].fingerprint == record.fingerprint
-    return step_type in _DELETING_TYPES and not is_known

@@ -27,6 +27,7 @@ from forge.app.monitor.forwards import LiveForward, read_forwards
 from forge.app.monitor.items import LabObservations, host_addresses, items
 from forge.app.monitor.link_items import link_items
 from forge.app.monitor.merged_log import merged_lines
+from forge.app.monitor.missing import LabFiles
 from forge.app.monitor.polled_value import PolledValue, Result, describe
 from forge.app.monitor.services import LiveService, ServiceReader
 from forge.app.monitor.shared_read import SharedRead
@@ -246,6 +247,13 @@ class Monitor:
             factories = RuntimeFactories(lambda _: session.host, lambda _: adapters)
             return load_desired_state(self._lab, state, factories, lambda _: None)[0].resources
 
+    def _latest_desired(self, session: _Session, state: State) -> Mapping[Key, Desired]:
+        """Return the resources of forge.yaml. If it cannot be loaded, return those that were last read."""
+        try:
+            return self._desired(session, state)
+        except ForgeError:
+            return session.desired
+
     def _snapshot(self, wait_s: float) -> Snapshot:
         files = self._files
         holder = current_holder(self._lab.state_dir)
@@ -320,8 +328,9 @@ class Monitor:
             for name in names
         }
         pause_s = max(_HEALTH_EVERY_S, len(names) * _PAUSE_PER_CLUSTER_S)
+        files = LabFiles(self._files.stamp, stamp == _BUSY, partial(self._latest_desired, session, state))
         for reader, reading in session.clusters.values():
-            reading.refresh(partial(reader.workloads, state, session.desired), stamp, pause_s)
+            reading.refresh(partial(reader.workloads, state, session.desired, files), stamp, pause_s)
         for one in (*session.readings(), session.drift):
             one.wait(wait_s)
         return session

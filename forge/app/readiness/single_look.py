@@ -38,7 +38,12 @@ def faults_ended_at(state: State) -> float:
 
     The result is infinity while a fault is active, and 0 if there has been none.
     """
-    return math.inf if state.faults else max(restores(state).values(), default=0.0)
+    return max(fault_ends(state).values(), default=0.0)
+
+
+def fault_ends(state: State) -> dict[str, float]:
+    """Return the Unix time at which each fault last ended, by its name. It is infinity for an active one."""
+    return restores(state) | {fault.name: math.inf for fault in state.faults}
 
 
 def restores(state: State) -> dict[str, float]:

@@ -1,6 +1,6 @@
 """Decide from a fault's name which workloads it has touched. No I/O."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 
 def has_touched(fault_name: str, cluster: str, targets: Collection[str]) -> bool:
@@ -15,3 +15,8 @@ def has_touched(fault_name: str, cluster: str, targets: Collection[str]) -> bool
         if name in (cluster, f"cluster/{cluster}", *targets) or name.startswith(f"{cluster}/node/"):
             return True
     return False
+
+
+def last_touched_at(times: Mapping[str, float], cluster: str, targets: Collection[str]) -> float:
+    """Return the latest of the *times*, which are by fault name, whose fault has touched a target, or 0."""
+    return max((at for name, at in times.items() if has_touched(name, cluster, targets)), default=0.0)

@@ -19,6 +19,7 @@ pytestmark = pytest.mark.slow
 
 SERVE = ["python3", "-m", "http.server", "8000"]
 WEB = "east/default/deployment/web"
+SCAFFOLD = "east/default/deployment/scaffold"
 BALANCER = """
 {apiVersion: v1, kind: Service, metadata: {name: public}, spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 8000}]}}
 """
@@ -165,18 +166,37 @@ def test_no_edited_step_and_no_late_visit_hides_a_deleted_object(scene):
     balancer, file = "east/default/service/public", forge.folder / "forge.yaml"
     text = file.read_text()
     eventually(monitor.snapshot, is_all_well, 60)
-    file.write_text(text.replace('"one"', '"two"'))
+    file.write_text(text.replace('"one"', '"two"').replace("deployment/scaffold", "deploy/scaffold"))
     eventually(monitor.snapshot, lambda one: one.drift, 60)
     with find(LabOptions(forge.folder)).locked("lab", "praxis-forge fault", print, lambda: False):
         AppsV1Api(lab.kube("east")).delete_namespaced_deployment("web", "default")
         CoreV1Api(lab.kube("east")).delete_namespaced_service("public", "default")
         eventually(monitor.snapshot, lambda one: {WEB, balancer} <= with_health(one, "failing"), 60)
-        # A page that opens now cannot read what the `delete` step deletes, so it names that step.
         with closing(lab.monitor()) as late:
-            tile = eventually(
-                late.snapshot, lambda one: one.item(WEB) and one.item(WEB).summary == "missing", 60
-            ).item(WEB)
-        assert (tile.health, "05-delete may have deleted it" in tile.reason) == ("unknown", True)
+            seen = eventually(late.snapshot, lambda one: WEB in with_health(one, "failing"), 60)
+        assert seen.item(SCAFFOLD) is None
+    file.write_text(text)
+    forge("up")
+    eventually(monitor.snapshot, lambda one: is_all_well(one) and not one.drift, 60)
+
+
+def test_a_deleted_workload_is_red_under_its_fault_and_after_a_failed_up_until_a_step_deletes_it(scene):
+    forge, lab, monitor = scene
+    file = forge.folder / "forge.yaml"
+    text = file.read_text()
+    forge("fault", "pause", WEB)
+    AppsV1Api(lab.kube("east")).delete_namespaced_deployment("web", "default")
+    paused = eventually(monitor.snapshot, lambda one: WEB in with_health(one, "failing"), 60)
+    assert paused.item(WEB).summary == "missing, paused"
+
+    file.write_text(text.replace('["echo", "one"]', '["false"]'))
+    assert forge("up", check=None).returncode != 0
+    eventually(monitor.snapshot, lambda one: one.item(WEB) and one.item(WEB).health == "healthy", 60)
+    AppsV1Api(lab.kube("east")).delete_namespaced_deployment("web", "default")
+    eventually(monitor.snapshot, lambda one: WEB in with_health(one, "failing"), 60)
+
+    file.write_text(text.replace("deployment/scaffold", "deployment/web"))
+    eventually(monitor.snapshot, lambda one: one.item(WEB) is None, 60)
     file.write_text(text)
     forge("up")
     eventually(monitor.snapshot, lambda one: is_all_well(one) and not one.drift, 60)

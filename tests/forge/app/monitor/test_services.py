@@ -1,6 +1,9 @@
 """The monitor judges a service's exit as a plan does."""
 
+import time
 from contextlib import closing
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,6 +13,7 @@ from forge.app.monitor.items import LabObservations, items
 from forge.app.monitor.polled_value import Result
 from forge.app.monitor.services import ServiceReader
 from forge.app.monitor.views import Run, RunningAction
+from forge.plan.values import EndedRun, Key
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import FakeLab, file
 from tests.forge.kit.praxis_forge import Forge
@@ -69,6 +73,23 @@ def test_a_service_that_has_just_crashed_is_unhealthy_from_the_first_reading(tmp
     reader = ServiceReader(FakeHost(lab.machine), Masker(), lab.lab.state_dir)
     (service,) = reader.services(lab.lab.state(), {}).values()
     assert "restarted after an exit" in service.probe.detail
+
+
+@pytest.mark.parametrize(("paused", "is_failing"), [("a", False), ("b", True)])
+def test_only_a_fault_that_touches_a_service_excuses_its_crashes(tmp_path, monkeypatch, paused, is_failing):
+    lab = FakeLab(tmp_path)
+    lab.write(file("name: a", "name: b"))
+    lab.up()
+    host = FakeHost(lab.machine)
+    started_at = time.time() - 5
+    runs = [EndedRun(started_at - 13 * run, 12) for run in (3, 2, 1)]
+    key = Key("service", "a")
+    live = host.observe(lab.lab.state().owner, {key: "lab-a"})[key]
+    crashing = replace(live, restarts=5, exit_code=1, started_at=started_at, ended_runs=runs)
+    monkeypatch.setattr(host, "observe", lambda *_: {key: crashing})
+    state = replace(lab.lab.state(), faults=(SimpleNamespace(name=f"service/{paused}"),))
+    probe = ServiceReader(host, Masker(), lab.lab.state_dir).services(state, {})[key].probe
+    assert (probe is not None and "keeps exiting" in probe.detail) is is_failing
 
 
 @pytest.mark.slow
