@@ -204,7 +204,7 @@ def known_values(loaded: Loaded, known: KnownValues | None = None) -> KnownValue
 def add_values(known: KnownValues, loaded: Loaded, settings: object, path: Path = _CHART_VALUES) -> None:
     """Add the secrets in the part of the configuration at *path*, or in a chart's values."""
     leaves = dict(_leaves(settings, path))
-    masked = dict(_leaves(without_secrets(settings, path, hides=Secrecy.CERTAIN), path))
+    masked = dict(_leaves(without_secrets(_without_templates(settings), path, hides=Secrecy.CERTAIN), path))
     commands: dict[Path, list[str]] = {}
     for place, value in leaves.items():
         text, fields = str(value), fields_of(place)
@@ -216,12 +216,19 @@ def add_values(known: KnownValues, loaded: Loaded, settings: object, path: Path 
             commands.setdefault(place[:-1], []).append(text)
             known.add_generated(text)
         elif not _is_reference(place, leaves):
-            # A template is shown, but what it yields is not.
             for one in (text, *_properties_in(text, loaded)):
-                is_hidden = masked[place] == MASK or ("{{" in text and is_secret_name(name))
-                _add_value(known, fields, name, one, is_hidden=is_hidden)
+                _add_value(known, fields, name, one, is_hidden=masked[place] == MASK)
     for command in commands.values():
         known.add_command(command)
+
+
+def _without_templates(value: object) -> object:
+    """Return a copy without templates, which `config show` shows even where it hides any other text."""
+    if isinstance(value, Mapping):
+        return {key: _without_templates(inner) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [_without_templates(inner) for inner in value]
+    return value.replace("{{", "") if isinstance(value, str) else value
 
 
 def _add_value(known: KnownValues, fields: Sequence[str], name: str, text: str, *, is_hidden: bool) -> None:

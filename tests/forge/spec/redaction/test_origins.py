@@ -57,8 +57,17 @@ def test_how_secret_a_value_of_the_file_is(field, value, kind):
     assert known.redactor().holds_secret(f"got {value}") == (kind == "secret")
 
 
-def test_a_clusters_property_is_secret_if_a_secret_is_made_of_it():
-    step = "{type: secret, name: db, data: {password: '{{ cluster.properties.word }}'}}"
+@pytest.mark.parametrize(
+    "step",
+    [
+        "{type: secret, name: db, data: {password: VALUE}}",
+        "{type: secret, name: db, data: {login: VALUE, host: '{{ cluster.properties.zone }}'}}",
+        "{type: exec, command: [login], stdin: VALUE}",
+        "{type: exec, command: [login], env: {PASSWORD: VALUE, ZONE: '{{ cluster.properties.zone }}'}}",
+    ],
+)
+def test_a_clusters_property_is_secret_if_a_secret_is_made_of_it(step):
+    step = step.replace("VALUE", "'{{ cluster.properties.word }}'")
     cluster = "{name: east, stacks: [base], properties: {word: walnut, zone: hazel}}"
     known = known_values(
         load_text(f"{HEAD}  clusters: [{cluster}]\n  stacks: {{base: {{steps: [{step}]}}}}\n")
