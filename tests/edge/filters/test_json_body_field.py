@@ -169,7 +169,7 @@ def test_invalid_options(options: dict[str, object]) -> None:
 @pytest.mark.slow
 @given(st.dictionaries(st.text(max_size=8), st.recursive(st.none() | st.text(), st.lists, max_leaves=8)))
 def test_it_agrees_with_the_standard_parser(rest: dict[str, object]) -> None:
-    rest.pop("model", None)
+    rest = {key: value for key, value in rest.items() if "model" not in key.casefold()}  # those are refused
     for ascii_only in (True, False):
         body = json.dumps({**rest, "model": "m"}, ensure_ascii=ascii_only).encode(errors="surrogatepass")
         status, model, _ = run(body)

@@ -271,8 +271,9 @@ def _observed(key: Key, found: FakeCluster) -> Observed:
     else:
         phase, detail = Phase.RUNNING, ""
     kept = found.resource.driver is Driver.EXISTING
+    identity = found.id if found.whole else ""  # the drivers record it once the cluster is complete
     return Observed(
-        key, found.owner, found.fingerprint, phase, id=found.id, detail=reported(detail), kept=kept
+        key, found.owner, found.fingerprint, phase, id=identity, detail=reported(detail), kept=kept
     )
 
 
