@@ -119,7 +119,7 @@ class FilterContext:
     def spend_counter(self) -> SpendCounter:
         """Return the spend counter for Grid's budgets, which all filters of this process share."""
         workers = self.state.shared.workers if self.state.shared else 1
-        return self.state.get_or_create("spend", SpendCounter, lambda: SpendCounter(self.wall(), workers))
+        return self.state.get_or_create("spend", SpendCounter, lambda: SpendCounter(self.wall, workers))
 
     def may_have_cluster(self, name: str) -> bool:
         """Return whether a filter's settings may refer to the upstream cluster *name*.

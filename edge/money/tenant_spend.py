@@ -1,6 +1,7 @@
 """Count each tenant's spend in this process, for the Grid operator to collect from `/status`."""
 
 import secrets
+from collections.abc import Callable
 from typing import Final
 
 from grid.contract.status import MAX_MICRO_USD, SpendReport
@@ -16,8 +17,9 @@ class SpendCounter:
     Reports carry a random source ID, so that the operator can tell a restart from a repeated report.
     """
 
-    def __init__(self, started_at: float, workers: int = 1) -> None:
-        self._started_at = int(started_at)
+    def __init__(self, wall: Callable[[], float], workers: int = 1) -> None:
+        self._wall = wall
+        self._started_at = int(wall())
         self._source: str | None = None
         self._micro_usd: dict[str, float] = {}
         self._room = _MAX_REPORT_BYTES // workers
@@ -30,6 +32,9 @@ class SpendCounter:
         if tenant not in self._micro_usd:
             if self._room <= 0 or not tenant.isprintable():
                 return False
+            # An operator that has lost its ledger counts only the spend that is certainly newer than itself.
+            if not self._micro_usd:
+                self._started_at = int(self._wall())
             self._room -= len(tenant.encode()) + _ENTRY_BYTES
         self._micro_usd[tenant] = self._micro_usd.get(tenant, 0.0) + micro_usd
         return True

@@ -103,7 +103,7 @@ class SpendReport(msgspec.Struct, frozen=True, kw_only=True):
     """What tenants have spent through one gateway process since it started. Amounts only grow.
 
     source: random, and new after each restart.
-    started_at: Unix seconds on the gateway's clock.
+    started_at: when the process first spent, or else started, in Unix seconds on the gateway's clock.
     micro_usd: millionths of a dollar by tenant.
     """
 

@@ -27,7 +27,7 @@ class SpendSource(ResourceModel):
     """The spend by tenant that one gateway process last reported to the operator."""
 
     source: str = Field(description="The ID of the gateway process.")
-    started_at: Total = Field(description="When the process started, in Unix seconds.")
+    started_at: Total = Field(description="When the process first spent, or else started, in Unix seconds.")
     micro_usd: Mapping[str, Total] = Field(description="Spend by tenant, in millionths of a dollar.")
     read_on: Total | None = Field(
         default=None, description="The start of the UTC day on which it was read, in Unix seconds."

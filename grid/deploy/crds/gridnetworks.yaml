@@ -875,7 +875,7 @@ spec:
                           description: The ID of the gateway process.
                           type: string
                         startedAt:
-                          description: When the process started, in Unix seconds.
+                          description: When the process first spent, or else started, in Unix seconds.
                           type: integer
                           minimum: 0
                         microUsd:

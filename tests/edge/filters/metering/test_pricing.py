@@ -168,7 +168,7 @@ def test_a_streams_estimate_while_it_runs_and_with_a_cached_prompt():
 
 
 def test_a_request_is_added_to_the_grids_spend_once_it_is_priced_and_only_once():
-    meter, spend = Attempt(PROMPT).meter, SpendCounter(0.0)
+    meter, spend = Attempt(PROMPT).meter, SpendCounter(lambda: 0.0)
     assert not add_to_spend(meter, "alice", spend)
     meter.usd = 2.0
     assert [add_to_spend(meter, "alice", spend) for _ in range(2)] == [True, True]
