@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 pytest.register_assert_rewrite(
     "tests.forge.kit.clusters_contract",
     "tests.forge.host.engine_contract",
+    "tests.forge.kit.golden",
     "tests.forge.kit.host_contract",
     "tests.forge.kit.material_contract",
 )

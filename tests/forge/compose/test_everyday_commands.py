@@ -230,7 +230,7 @@ def test_the_next_up_uses_what_build_has_made(lab, is_up):
     if not is_up:
         lab("down")
     (image,) = lab.data("build", "--no-cache")["built"]
-    assert (lab.folder / ".forge").exists() == is_up
+    assert (lab.folder / ".forge/state.json").exists() == is_up
     built = lab.docker("run", "--rm", image, "cat", "/id")
     lab("up")
     assert lab.shell("my-web", "cat /id") == built != before

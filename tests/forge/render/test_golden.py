@@ -57,7 +57,8 @@ def test_the_tutorials_clusters(tmp_path, environ):
 
 
 def has_reached_all_sites(text):
-    return "InferenceProvider sim-west" in text and text.count("GridSite provider-west") == 2
+    has_noticed_the_kill = "InferenceProvider sim-west" in text and text.count("GridSite provider-west") == 2
+    return has_noticed_the_kill and "GridSite edge-eu-west" in text
 
 
 @pytest.mark.long
