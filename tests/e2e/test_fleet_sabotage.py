@@ -29,7 +29,7 @@ SABOTAGES = {
     "sessions-not-shared": ("shared_state", "A session from us-east", "sent it to gateway-provider-west", (CONFIG, "shared: true", "shared: false")),
     "quota-per-edge": ("shared_state", "The edges share", "expected 20 to 22", (CONFIG, "6379/0", "6379/${STORE_DB:-0}")),
     "keys-per-edge": ("one_service", "Create a key", "eu-west answers the key with 401", (CONFIG, "6379/0", "6379/${STORE_DB:-0}")),
-    "dollars-per-edge": ("one_service", "Spend its budget", "answered 200 after", ("forge.yaml", r'"\+@all"', '"+@all", "-zrangebyscore"')),
+    "spend-not-shared": ("one_service", "Spend its budget", "answered 503 after 0", ("forge.yaml", r'"\+@all"', '"+@all", "-zrangebyscore"')),
     "store-required": ("store_outage", FLEET_TRAFFIC, "503 quota_unavailable", (CONFIG, "on_store_failure: local", "on_store_failure: reject")),
     "store-stalls-requests": ("store_outage", TIMES, "request took", (CONFIG, r"timeout_ms: 1000\n  down_after_ms: 2000", r"timeout_ms: 9000\n  down_after_ms: 9000")),
     "no-failover": ("partition", FLEET_TRAFFIC, "503 upstream_connect_timeout", (CONFIG, "max_attempts: 3", "max_attempts: 1")),
