@@ -24,7 +24,7 @@ case "$1" in
   haproxy) exec haproxy -f /haproxy.cfg ;;
 esac
 export PATRONI_RESTAPI_CONNECT_ADDRESS=$(hostname):8008 PATRONI_POSTGRESQL_CONNECT_ADDRESS=$(hostname):5432
-exec python3 -m patroni /patroni.yaml
+exec python3 /site/bin/patroni /patroni.yaml
 """
 PATRONI = b"""
 restapi: {listen: "0.0.0.0:8008"}
