@@ -127,7 +127,8 @@ def test_the_guides_sweep_of_the_project_that_compose_runs(forge):
     try:
         forge(*attach[1:])
         assert "Suspects: app" in forge(*drilled[1:], check=6).stdout
-        compose(["docker", "compose", "restart", "app", "balancer"])
+        for service in ("app", "balancer"):  # in turn, because nginx looks up the replicas only when it starts
+            compose(["docker", "compose", "restart", service])
         output, outcomes = sweep(forge, "*", "kill:*", *swept[3:])
     finally:
         forge(*detach[1:])
