@@ -34,7 +34,7 @@ _BUILD_REQUIREMENTS = (
     "mypy~=2.5.0",
     "setuptools>=69",
     "httptools>=0.8",
-    "msgspec>=0.21",
+    "msgspec>=0.22",
     "prometheus-client>=0.21",
     "pydantic>=2.9",
 )
