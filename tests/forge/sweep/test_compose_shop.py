@@ -127,7 +127,8 @@ def test_the_guides_sweep_of_the_project_that_compose_runs(forge):
     try:
         forge(*attach[1:])
         assert "Suspects: app" in forge(*drilled[1:], check=6).stdout
-        for service in ("app", "balancer"):  # in turn, because nginx looks up the replicas only when it starts
+        # In turn, because nginx looks up the replicas only when it starts.
+        for service in ("app", "balancer"):
             compose(["docker", "compose", "restart", service])
         output, outcomes = sweep(forge, "*", "kill:*", *swept[3:])
     finally:
