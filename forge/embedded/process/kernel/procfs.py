@@ -142,12 +142,17 @@ def kill_all(prefix: str, known: Collection[ProcessIdentity] = ()) -> int:
     This repeats until none remains, for at most 5 s. Returns the number killed.
     """
     deadline = time.monotonic() + _KILL_TIMEOUT_S
-    killed: set[int] = set()
+    killed: dict[int, int | None] = {}  # the start time of each
     while True:
         found = kill_marked(find_by_marker(prefix), prefix)
         found |= {who.pid for who in known if is_alive(who) and _kill_known(who)}
-        killed |= found
-        if not found or time.monotonic() > deadline:
+        killed |= {pid: start_ticks(pid) for pid in found}
+        # A dying process loses its environment, and so its marker, before it closes its ports.
+        is_any_dying = any(
+            ticks is not None and start_ticks(pid) == ticks and not is_zombie(pid)
+            for pid, ticks in killed.items()
+        )
+        if not (found or is_any_dying) or time.monotonic() > deadline:
             return len(killed)
         time.sleep(0.005)
 

@@ -52,6 +52,17 @@ def test_only_marked_processes_in_the_scope_are_killed(
     assert procfs.kill_all(f"{scope}/") == 0
 
 
+def test_the_end_of_a_process_is_awaited_after_it_has_lost_its_marker(scope, started):
+    """Freeing this much memory takes a while, and by then the environment cannot be read."""
+    script = "import signal; kept = b'x' * 2**28; print(flush=True); signal.pause()"
+    env = {**os.environ, procfs.MARKER: f"{scope}/web/1"}
+    with subprocess.Popen(python(script), env=env, stdout=subprocess.PIPE) as process:
+        started.append(process)
+        process.stdout.readline()
+        assert procfs.kill_all(f"{scope}/") == 1
+        assert is_gone(process.pid)
+
+
 def test_only_the_selected_instance_is_killed(scope: str, started: list[subprocess.Popen[bytes]]) -> None:
     one, two = run(started, f"{scope}/web/1"), run(started, f"{scope}/web/2")
     assert procfs.kill_marked(procfs.all_pids(), f"{scope}/web/1") == {one}
