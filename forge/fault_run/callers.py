@@ -95,7 +95,10 @@ class CallGraph(Frozen):
         return [caller for caller in self.services_of(names) if caller != service]
 
     def only_way_to(self, service: str) -> str:
-        """Return the caller through which each request to a service must pass, or "" if there is none."""
+        """Return a service's only caller, if the drill's requests can reach the service only through it.
+
+        Returns "" if the service has several callers or gets requests directly, or if its caller has no port.
+        """
         callers = self.callers(service)
         if len(callers) != 1 or service in self.services_of(self.entrances):
             return ""

@@ -58,7 +58,7 @@ class LabObservations(Frozen):
         return list(dict.fromkeys((*declared, *recorded)))
 
     def action_on(self, item_id: str) -> str | None:
-        """Return the verb of the action that a command is applying to an item now, if there is one."""
+        """Return what a running command is doing to a resource, such as "create" or "remove", or None."""
         active = self.run.active if self.run else ()
         return next((action.verb for action in active if action.key == item_id), None)
 

@@ -17,7 +17,7 @@ _DELETING_TYPES = ("delete", "for-each")
 
 
 class LabFiles(Frozen):
-    """The present version of a lab's forge.yaml and state.
+    """What the check for missing workloads needs to know about a lab's forge.yaml, state and lock.
 
     Attributes:
         stamp: Changes whenever one of these files does.

@@ -18,5 +18,10 @@ def has_touched(fault_name: str, cluster: str, targets: Collection[str]) -> bool
 
 
 def last_touched_at(times: Mapping[str, float], cluster: str, targets: Collection[str]) -> float:
-    """Return the latest of the *times*, which are by fault name, whose fault has touched a target, or 0."""
+    """Return when the last fault on a service or workload ended, or 0 if it has had none.
+
+    Args:
+        times: The Unix time at which each fault ended, by the fault's name.
+        cluster, targets: The service or workload, as for `has_touched`.
+    """
     return max((at for name, at in times.items() if has_touched(name, cluster, targets)), default=0.0)

@@ -223,7 +223,11 @@ def add_values(known: KnownValues, loaded: Loaded, settings: object, path: Path 
 
 
 def _without_templates(value: object) -> object:
-    """Return a copy without templates, which `config show` shows even where it hides any other text."""
+    """Return a copy of the configuration in which each `{{ }}` template is plain text.
+
+    `without_secrets` never masks a lone template. Masking this copy shows which fields hold secrets, so that
+    the values that their templates yield can be masked too.
+    """
     if isinstance(value, Mapping):
         return {key: _without_templates(inner) for key, inner in value.items()}
     if isinstance(value, list):
