@@ -8,6 +8,7 @@ configuration being built cannot miss an update. Requests keep their snapshot an
 import asyncio
 import logging
 from collections.abc import Callable, Container, Mapping
+from contextlib import aclosing
 from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Lock
@@ -238,11 +239,12 @@ async def _watch_one(folder: Path, signal: _ChangeSignal, step_ms: int) -> None:
         stop_event=TaskCancelled(),
         watch_filter=None,  # an event that is filtered out would postpone the timeout
     )
-    async for change in changes:
-        signal.changes += bool(change)
-        signal.event.set()
-        if _inode(folder) != watched:
-            return
+    async with aclosing(changes):
+        async for change in changes:
+            signal.changes += bool(change)
+            signal.event.set()
+            if _inode(folder) != watched:
+                return
 
 
 def _inode(folder: Path) -> int:

@@ -10,7 +10,7 @@ import asyncio
 import logging
 import os
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -249,12 +249,13 @@ class ConfigReloader:
             stop_event=TaskCancelled(),
             watch_filter=None,  # an event that is filtered out would postpone the timeout
         )
-        async for _ in changes:
-            await self._warn_of_deleted_files()
-            if await self._differs():
-                self.requested.set()
-            if watched_folders(self._files) != folders:
-                return
+        async with aclosing(changes):  # or a cancellation leaves the inotify handle to the garbage collector
+            async for _ in changes:
+                await self._warn_of_deleted_files()
+                if await self._differs():
+                    self.requested.set()
+                if watched_folders(self._files) != folders:
+                    return
 
     async def _warn_of_deleted_files(self) -> None:
         deleted = await asyncio.to_thread(_deleted_files, self.config.files)

@@ -1,5 +1,6 @@
 """Configuration hot reload detects every way of replacing a file."""
 
+import asyncio
 import errno
 import socket
 from collections.abc import AsyncGenerator
@@ -226,3 +227,25 @@ def test_folders_are_watched_each_once(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
     files = frozenset({tmp_path / "a" / "x", tmp_path / "a" / "y", tmp_path / "gone" / "z"})
     assert watched_folders(files) == (tmp_path / "a",)
+
+
+async def test_a_watcher_that_is_cancelled_while_it_reads_files_is_closed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    watchers, is_reading = [], asyncio.Event()
+
+    def kept(*folders: Path, **options: Any) -> AsyncGenerator[set[FileChange]]:
+        watchers.append(awatch(*folders, **options))  # so that no finalizer closes it
+        return watchers[-1]
+
+    async def read_forever(_: config_reload.ConfigReloader) -> None:
+        is_reading.set()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(config_reload, "awatch", kept)
+    monkeypatch.setattr(config_reload.ConfigReloader, "_differs", read_forever)
+    async with edge(tmp_path, PLAIN.format(body="one"), follow=True):
+        await soon(lambda: watchers)
+        write(tmp_path, PLAIN.format(body="two"))
+        await is_reading.wait()
+    assert [watcher.ag_frame for watcher in watchers] == [None]
