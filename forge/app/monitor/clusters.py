@@ -16,7 +16,7 @@ from forge.app.masker import Masker
 from forge.app.monitor.missing import MISSING, LabFiles, Missing, MissingWorkloads
 from forge.app.monitor.operands import other_verdicts
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
-from forge.app.readiness.single_look import Look, fault_ends, faults_ended_at, restores
+from forge.app.readiness.single_look import Look, faults_ended_at, restores
 from forge.app.secrets import add_cluster_secrets, add_pod_values
 from forge.app.workloads import unless_refused
 from forge.frozen import Frozen
@@ -112,16 +112,14 @@ class ClusterReader:
             for one in objects:
                 add_pod_values(known, one["spec"].get("template", one))
         restored = restores(state)
-        ends = fault_ends(state)
         others = other_verdicts(self._adapters, state, self._name, desired, look)
         found: tuple[Workload, ...] = ()
         for one in objects:
             ref = ObjectRef.of(one)
             its_pods = pods.get(ref.identity[1:], ())
             targets = [workload_id(self._name, ObjectRef.of(part)) for part in (one, *its_pods)]
-            own_look = Look(look.at, last_touched_at(ends, self._name, targets))
-            verdict = others.pop(ref, None) or own_look.judge(program_of(one, its_pods))
             restored_at = last_touched_at(restored, self._name, targets)
+            verdict = others.pop(ref, None) or Look(look.at, restored_at).judge(program_of(one, its_pods))
             found += (_workload(one, its_pods, verdict, look.at, restored_at),)
         services = _list(kube, "services", spaces)
         balancers = [one for service in services for one in _load_balancer(self._name, service, all_pods)]

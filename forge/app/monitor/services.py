@@ -9,7 +9,7 @@ from forge.app.masker import Masker
 from forge.app.monitor.clusters import LOG_LINES
 from forge.app.monitor.views import LogTail
 from forge.app.readiness.services import service_health
-from forge.app.readiness.single_look import Look, fault_ends
+from forge.app.readiness.single_look import Look, restores
 from forge.app.secrets import add_service_values
 from forge.frozen import Frozen
 from forge.plan.faults.reach import last_touched_at
@@ -87,7 +87,7 @@ class ServiceReader:
         """
         names = {key: record.name for key, record in state.resources.items() if key.kind == "service"}
         asked_at = time.time()
-        ends = fault_ends(state)
+        restored = restores(state)
         observed = self._host.observe(state.owner, names) if names else {}
         own = [keyed(o, state.key) for key, o in observed.items() if key in names and o.owner == state.owner]
 
@@ -96,7 +96,7 @@ class ServiceReader:
             record = state.resources[live.key]
             if live.phase is Phase.RUNNING:
                 checked = wanted if runs_checks else None
-                look = Look(asked_at, last_touched_at(ends, "", [str(live.key), live.key.name]))
+                look = Look(asked_at, last_touched_at(restored, "", [str(live.key), live.key.name]))
                 report = service_health(self._host, checked, live, look)
                 found = LiveService(
                     live,

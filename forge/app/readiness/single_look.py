@@ -3,7 +3,6 @@
 `status`, `stack status` and the web page do this.
 """
 
-import math
 from pathlib import Path
 
 from forge.app.readiness.waits import configured_uptime_s
@@ -34,16 +33,11 @@ class Look(Frozen):
 
 
 def faults_ended_at(state: State) -> float:
-    """Return the Unix time at which the lab's last fault ended, which may explain earlier crashes.
+    """Return the Unix time at which the lab's last fault ended, which may explain earlier crashes, or 0.
 
-    The result is infinity while a fault is active, and 0 if there has been none.
+    An active fault excuses nothing: a program that keeps crashing is not ready, whatever the cause.
     """
-    return max(fault_ends(state).values(), default=0.0)
-
-
-def fault_ends(state: State) -> dict[str, float]:
-    """Return the Unix time at which each fault last ended, by its name. It is infinity for an active one."""
-    return restores(state) | {fault.name: math.inf for fault in state.faults}
+    return max(restores(state).values(), default=0.0)
 
 
 def restores(state: State) -> dict[str, float]:

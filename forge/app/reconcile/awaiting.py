@@ -74,7 +74,8 @@ class RunWaits:
         self._require_all = require_all and not prepared.partial
         self._planned = {action.change.key for action in prepared.plan.actions}
         self.services = ServiceWaits(prepared, journal, desired)
-        self._faults_ended_at = faults_ended_at(journal.state)
+        # The faults that this run restores stay in the state until it has ended.
+        self._faults_ended_at = math.inf if journal.state.faults else faults_ended_at(journal.state)
         self.remarks: list[str] = []
         """The warnings from the run's final wait. Their secrets are not masked yet."""
         self._planned_records = [r for key, r in journal.state.resources.items() if key in self._planned]

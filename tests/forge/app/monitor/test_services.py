@@ -13,7 +13,10 @@ from forge.app.monitor.items import LabObservations, items
 from forge.app.monitor.polled_value import Result
 from forge.app.monitor.services import ServiceReader
 from forge.app.monitor.views import Run, RunningAction
+from forge.app.readiness.services import service_health
+from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.plan.values import EndedRun, Key
+from forge.state.activity import Activity, ActivityLog
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import FakeLab, file
 from tests.forge.kit.praxis_forge import Forge
@@ -75,8 +78,13 @@ def test_a_service_that_has_just_crashed_is_unhealthy_from_the_first_reading(tmp
     assert "restarted after an exit" in service.probe.detail
 
 
-@pytest.mark.parametrize(("paused", "is_failing"), [("a", False), ("b", True)])
-def test_only_a_fault_that_touches_a_service_excuses_its_crashes(tmp_path, monkeypatch, paused, is_failing):
+@pytest.mark.parametrize(
+    ("paused", "is_restored", "fails_on_map", "fails_status"),
+    [("a", True, False, False), ("b", True, True, False), ("b", False, True, True)],
+)
+def test_only_an_ended_fault_excuses_crashes(
+    tmp_path, monkeypatch, paused, is_restored, fails_on_map, fails_status
+):
     lab = FakeLab(tmp_path)
     lab.write(file("name: a", "name: b"))
     lab.up()
@@ -87,9 +95,15 @@ def test_only_a_fault_that_touches_a_service_excuses_its_crashes(tmp_path, monke
     live = host.observe(lab.lab.state().owner, {key: "lab-a"})[key]
     crashing = replace(live, restarts=5, exit_code=1, started_at=started_at, ended_runs=runs)
     monkeypatch.setattr(host, "observe", lambda *_: {key: crashing})
-    state = replace(lab.lab.state(), faults=(SimpleNamespace(name=f"service/{paused}"),))
-    probe = ServiceReader(host, Masker(), lab.lab.state_dir).services(state, {})[key].probe
-    assert (probe is not None and "keeps exiting" in probe.detail) is is_failing
+    state = lab.lab.state()
+    if is_restored:
+        ActivityLog(lab.lab.state_dir)._append(Activity(time.time(), "restore", f"service/{paused}"))
+    else:
+        state = replace(state, faults=(SimpleNamespace(name=f"service/{paused}"),))
+    on_map = ServiceReader(host, Masker(), lab.lab.state_dir).services(state, {})[key].probe
+    in_status = service_health(host, None, crashing, Look(time.time(), faults_ended_at(state))).probe
+    assert ("keeps exiting" in str(on_map)) is fails_on_map
+    assert ("keeps exiting" in str(in_status)) is fails_status
 
 
 @pytest.mark.slow
