@@ -109,6 +109,8 @@ def test_detach_does_not_warn_about_the_pods_of_a_deleted_cluster(kind, tmp_path
 @LONG
 def test_a_node_fault_of_a_release_is_restored(spread):
     rules = spread.rules()
+    spread.forge("detach")  # the release cannot read today's state
+    run_released(spread.forge, "0.11.0", "attach", "--kind", spread.cluster)
     run_released(spread.forge, "0.11.0", "fault", "partition", spread.target)
     assert spread.faults() == [spread.target]
     assert spread.rules() != rules
