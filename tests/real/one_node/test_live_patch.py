@@ -10,8 +10,8 @@ from tests.kit.guides import blocks
 pytestmark = [pytest.mark.kind, pytest.mark.long]
 
 
-def test_the_guides_patch_of_coredns_applies_once(kind, forge):
-    (text,) = (block for block in blocks("docs/guides/forge/stacks.md", "yaml") if "Corefile" in block)
+def test_the_guides_patch_of_coredns_applies_and_is_undone(kind, forge):
+    (text,) = (block for block in blocks("docs/guides/forge/stacks.md", "yaml") if "type: patch" in block)
     name = forge.folder.name
     spec = {
         "runtime": {"provider": "docker", "clusterPrefix": name},
@@ -20,14 +20,20 @@ def test_the_guides_patch_of_coredns_applies_once(kind, forge):
         "stacks": {"dns": {"steps": yaml.safe_load(text)}},
     }
     head = {"apiVersion": "forge.praxis.dev/v1alpha1", "kind": "Environment", "metadata": {"name": name}}
-    (forge.folder / "forge.yaml").write_text(json.dumps(head | {"spec": spec}))
 
-    def kubectl(*arguments):
-        return forge("test", "--", "kubectl", "--namespace=kube-system", *arguments).stdout
-
-    for _ in range(2):
+    def replicas_after_up():
+        (forge.folder / "forge.yaml").write_text(json.dumps(head | {"spec": spec}))
         forge("up")
-        forge("status")
-        assert kubectl("get", "configmap/coredns", "-ojsonpath={.data.Corefile}").count("\n    log\n") == 1
-    kubectl("rollout", "restart", "deployment/coredns")
-    kubectl("rollout", "status", "deployment/coredns", "--timeout=120s")  # CoreDNS accepts the file
+        assert forge.data("plan")["changes"] == []
+        get = (
+            "kubectl",
+            "--namespace=kube-system",
+            "get",
+            "deployment/coredns",
+            "-ojsonpath={.spec.replicas}",
+        )
+        return forge("test", "--", *get).stdout
+
+    assert replicas_after_up() == "1"
+    spec["clusters"][0]["stacks"] = []
+    assert replicas_after_up() == "2"
