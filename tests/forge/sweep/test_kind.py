@@ -90,4 +90,8 @@ def test_a_partition_around_the_entrance_counts_once_it_has_dropped_a_packet(
             with pytest.raises(AssertionError, match="undecided"):
                 traffic.assert_no_failures()
             assert "timed out" in lab.exec("right", "python3", "-c", CALL, peer, check=False).stderr
-        traffic.assert_no_failures()
+        if target == "dev":
+            traffic.assert_no_failures()
+        else:  # a test that has asked for a service's address may have meant its own requests
+            with pytest.raises(AssertionError, match="own connection to left was not affected"):
+                traffic.assert_no_failures()
