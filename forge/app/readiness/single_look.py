@@ -33,9 +33,10 @@ class Look(Frozen):
 
 
 def faults_ended_at(state: State) -> float:
-    """Return the Unix time at which the lab's last fault ended, which may explain earlier crashes, or 0.
+    """Return the Unix time of the lab's last fault restore, or 0 if there has been none.
 
-    An active fault excuses nothing: a program that keeps crashing is not ready, whatever the cause.
+    Readiness checks ignore crashes before that time, because the fault may have caused them. Crashes during a
+    fault that is still active do count.
     """
     return max(restores(state).values(), default=0.0)
 
