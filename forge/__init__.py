@@ -12,4 +12,4 @@ from praxis_shared_names import share_name
 
 share_name(__name__, __path__)
 
-__version__ = "0.15.0.dev0"
+__version__ = "0.16.0.dev0"

@@ -1,4 +1,4 @@
 apiVersion: v2
 name: praxis-gateway
 description: The Praxis Grid gateway, as an edge, consumer or provider
-version: 0.15.0-dev
+version: 0.16.0-dev

@@ -1,4 +1,4 @@
 apiVersion: v2
 name: grid-operator
 description: The Praxis Grid operator, with its CRDs
-version: 0.15.0-dev
+version: 0.16.0-dev

@@ -1,7 +1,7 @@
 apiVersion: v2
 name: praxis-site
 description: One site of a Praxis Grid, with its operator, gateways and resources
-version: 0.15.0-dev
+version: 0.16.0-dev
 # charts/ links to grid/deploy and edge/deploy.
 dependencies:
   - {name: grid-operator, alias: operator, version: ">=0.0.0-0"}

@@ -23,6 +23,7 @@ COMMITS = {
     "0.12.0": "7292ca22",
     "0.13.0": "6f94f4c3",
     "0.14.0": "93a2255c",
+    "0.15.0": "fabb90f0",
 }
 OLDEST, *BETWEEN, NEWEST = COMMITS
 VERSIONS = [OLDEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN), NEWEST]
