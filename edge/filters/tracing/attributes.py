@@ -43,7 +43,7 @@ def describe(exchange: Exchange) -> tuple[str, Attributes]:
     if tokens is not None and usage is not None:
         found["gen_ai.usage.input_tokens"], found["gen_ai.usage.output_tokens"] = tokens
         found["gen_ai.usage.cache_read.input_tokens"] = usage.cache_read or None
-        found["gen_ai.usage.cache_creation.input_tokens"] = usage.cache_write or None
+        found["gen_ai.usage.cache_write.input_tokens"] = usage.cache_write or None
     name = [method, None]
     if mcp is not None and mcp.method in _MCP_METHODS:
         name = [mcp.method, mcp.tool if is_routed else None]

@@ -255,11 +255,11 @@ def test_a_span_has_cached_tokens_the_first_chunk_and_an_upstream_error() -> Non
     made.on_reply(Reply(200, []))
     clock.now += 0.25
     made.on_first_event()
-    made.on_end(
-        End.COMPLETE, 0, b'{"usage":{"input_tokens":1,"output_tokens":2,"cache_read_input_tokens":4}}'
-    )
+    cached = b'"cache_read_input_tokens":4,"cache_creation_input_tokens":8'
+    made.on_end(End.COMPLETE, 0, b'{"usage":{"input_tokens":1,"output_tokens":2,%s}}' % cached)
     assert describe(made)[1].items() >= {
-        ("gen_ai.usage.input_tokens", 5), ("gen_ai.usage.cache_read.input_tokens", 4),
+        ("gen_ai.usage.input_tokens", 13), ("gen_ai.usage.cache_read.input_tokens", 4),
+        ("gen_ai.usage.cache_write.input_tokens", 8),
         ("gen_ai.request.stream", True), ("gen_ai.response.time_to_first_chunk", 0.25),
     }  # fmt: skip
     made.status = 502
