@@ -1,6 +1,6 @@
 services:
   balancer:
-    image: nginx:1.28
+    image: nginx:1.30
     ports:
       - 127.0.0.1:8080:80
     volumes:

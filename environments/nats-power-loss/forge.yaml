@@ -9,7 +9,7 @@ spec:
   runtime:
     provider: auto
   images:
-    - name: nats:2.10
+    - name: nats:2.15
       process: [nats-server]  # what the embedded runtime runs in its place
   volumes:
     # With a size, a volume is a disk of its own, which can lose power.
@@ -24,7 +24,7 @@ spec:
   services:
     - repeat: server in lists.servers
       name: "{{ server }}"
-      image: nats:2.10
+      image: nats:2.15
       network: environment
       args:
         - "--config=/node/{{ server }}.conf"

@@ -85,5 +85,5 @@ def test_on_embedded_without_root(folder, nats_server, as_user, run):
 @pytest.mark.parametrize("run", REPEATS)
 def test_on_docker_without_root(folder, nats_server, docker, as_user, run):
     files = {"/nats-server": nats_server} | library_files([nats_server])
-    import_tree(docker, "nats:2.10", tar(files), 'ENTRYPOINT ["/nats-server"]')
+    import_tree(docker, "nats:2.15", tar(files), 'ENTRYPOINT ["/nats-server"]')
     assert PARTIAL not in timeline_of_a_run(folder, {"FORGE_RUNTIME": "docker", **docker.environ()})

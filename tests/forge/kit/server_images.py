@@ -128,7 +128,7 @@ def _tree(files: dict[str, Path | bytes]) -> bytes:
 
 def shop_images(docker) -> None:
     """Make stand-ins for the images of the compose-shop template."""
-    nginx_image(docker, "nginx:1.28")
+    nginx_image(docker, "nginx:1.30")
     postgres_image(docker, "postgres:17")
     redis_image(docker, "redis:7")
     packages = {}

@@ -42,7 +42,7 @@ SERVICES = ("balancer", "app-1", "app-2", "cache", "db")
 def environ(docker, tmp_path_factory):
     shop_images(docker)
     yield docker.environ() | compose_environ(tmp_path_factory.mktemp("client"))
-    docker.run("image", "rm", "--force", "nginx:1.28", "postgres:17", "redis:7", "python:3.15-slim")
+    docker.run("image", "rm", "--force", "nginx:1.30", "postgres:17", "redis:7", "python:3.15-slim")
 
 
 @contextmanager
