@@ -9,8 +9,6 @@ import time
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future
 
-import httpx
-
 from forge.api import Traffic, verdicts
 from forge.api.faults import Injection, NothingDropped
 from forge.api.observations import Request
@@ -20,7 +18,7 @@ from forge.app.reconcile.volumes_for_tests import made_by_tests
 from forge.errors import ForgeError, Interrupted, LockHeld, Unhealthy
 from forge.fault_run import health, rejections
 from forge.fault_run.health import Ailment, Restart
-from forge.fault_run.probes import Probe, RequestFailed, hint_for
+from forge.fault_run.probes import hint_for
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.wording import ATTACH_AGAIN
 from forge.frozen import Frozen
@@ -368,28 +366,6 @@ def await_listening(rounds: Rounds, servers: Collection[str]) -> None:
     deadline = time.monotonic() + START_S
     while servers and rounds.not_listening(servers) and time.monotonic() < deadline:
         hold(_POLL_S)
-
-
-def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
-    """Check that the sweep's request reaches the lab, before any service is restarted.
-
-    The check passes on two successes in a row, or on any 5xx status, which shows that the URL is right.
-    Raises Unhealthy FG0940 if the request keeps failing in another way for *timeout_s*.
-    """
-    deadline = time.monotonic() + timeout_s
-    while True:
-        try:
-            probe()
-            probe()  # two answers show whether it always ends at one page
-        except (RequestFailed, httpx.HTTPError, ForgeError) as error:
-            # A 5xx status shows that the URL is right, and the restart that follows may fix the server.
-            if isinstance(error, RequestFailed) and httpx.codes.is_server_error(error.status):
-                return
-            if time.monotonic() > deadline:
-                raise _no_baseline(rounds.lab.masker()(f"{type(error).__name__}: {error}"), rounds) from None
-            time.sleep(_POLL_S)
-        else:
-            return
 
 
 def _no_baseline(problem: str, rounds: Rounds, hint: str = "") -> Unhealthy:

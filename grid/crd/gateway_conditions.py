@@ -42,10 +42,6 @@ def _limits_applied(network: GridNetwork, statuses: Statuses) -> Iterator[Condit
                 uncounted.append(
                     f"{gateway} has no price for {', '.join(status.limits.unpriced)}: {_SET_PRICES}"
                 )
-        elif status is not None and not status.spend and ref.profile == "external":
-            uncounted.append(f"{gateway} has no prices: {_SET_PRICES}")
-        elif status is not None:
-            unknown.append(f"{gateway} is too old to say which models have a price")
         elif ref.status_endpoint:
             unknown.append(f"{gateway} has not reported its prices")
         else:

@@ -75,8 +75,7 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     api_cluster: str = ""
     # Each has the fields of Prices in order, since their names would fill the record.
     prices: Annotated[list[_PriceRow], msgspec.Meta(max_length=_MAX_NAMES + 1)] = []
-    # An operator of 0.14.0 sends those without an input or output price here.
-    listed_prices: Annotated[list[_PriceRow], msgspec.Meta(max_length=_MAX_NAMES + 1)] = []
+    unused_list: tuple[()] = ()  # peers send and expect a list in this slot
 
 
 _Records = Annotated[list[_Record], msgspec.Meta(max_length=MAX_RECORDS)]
@@ -254,5 +253,5 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         running=record.running,
         has_invalid_settings=record.has_invalid_settings,
         former_cluster=record.cluster if record.api_cluster else "",
-        prices=tuple(Prices(*msgspec.structs.astuple(each)) for each in record.prices + record.listed_prices),
+        prices=tuple(Prices(*msgspec.structs.astuple(each)) for each in record.prices),
     )

@@ -173,11 +173,7 @@ def _at_gateway(offer: Offer, gateway: GatewayView) -> Verdict:
         why = "it has yet to load the latest overlay, or its own settings rule the servers out"
         return Verdict("down", f"the gateway {gateway.name} has no open route for it: {why}")
     if report is None or report.outcomes is None:
-        why = (
-            "has no statusEndpoint that the operator reads"
-            if report is None
-            else "is too old to report on requests"
-        )
+        why = "has no statusEndpoint that the operator reads"
         return _unlisted(offer) or Verdict("unknown", f"the gateway {gateway.name} {why}")
     outcome = gateway.outcomes.get(candidate.stable_id) if candidate else None
     verdict = _by_requests(offer, outcome)

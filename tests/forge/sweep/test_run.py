@@ -8,9 +8,7 @@ import pytest
 
 from forge.errors import Interrupted, LockHeld, OperationFailed, ToolMissing, Unhealthy, UsageError
 from forge.fault_run.health import Restart
-from forge.fault_run.probes import RequestFailed
 from forge.fault_run.reset import LabSurvey, ResetMethod
-from forge.fault_run.waits import require_an_answer
 from forge.plan.values import Phase
 from forge.sweep.probe_times import ProbeHold
 from forge.sweep.selection import Experiment
@@ -222,13 +220,6 @@ def test_a_service_that_has_ended_before_the_baseline(lab, code, may_be_a_job):
     with pytest.raises(Unhealthy, match="is not running") as refused:
         lab.sweep.check_baseline()
     assert ("it exited with 0" in refused.value.why) == may_be_a_job
-
-
-def test_a_running_lab_must_answer_before_it_is_restarted(lab):
-    require_an_answer(lab, raising(RequestFailed("status 404"), times=1), 5)
-    require_an_answer(lab, raising(RequestFailed("status 502", 502)), 5)
-    with pytest.raises(Unhealthy, match=r"FG0940.*status 404 \*\*\*"):
-        require_an_answer(lab, raising(RequestFailed(f"status 404 {SECRET}")), 5)
 
 
 @pytest.mark.parametrize(("second", "waits"), [(B, True), (replace(A, fault="pause"), False)])
