@@ -14,7 +14,6 @@ from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object, ObjectRef
 from forge.plan.reports.object_diff import FieldChange, ObjectDiff, field_changes, without_old_values
 from forge.plan.resources import Driver, StepResource
-from forge.plan.secret_inputs import missing_inputs
 from forge.plan.values import Desired, Key, Owner, Phase, Verb
 from forge.spec.redaction.origins import KnownValues
 from forge.spec.redaction.values import MASK
@@ -44,7 +43,7 @@ def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
     loaded, state, known = prepared.desired_state.loaded, prepared.state, KnownValues()
     if errors := add_local_secrets(known, loaded, state, lab):
         raise errors[0]
-    missing = state and missing_inputs(loaded, state.secret_inputs, state.key)
+    missing = known.missing_inputs
     if state and any(key.kind == "step" for key in verbs):
         add_running_clusters(known, state, lab)
     found: list[ObjectDiff] = []

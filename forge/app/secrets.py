@@ -4,6 +4,7 @@ import base64
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from functools import partial
+from itertools import product
 
 from forge import kubeyaml
 from forge.app.adapters import Adapters, namespaces
@@ -18,6 +19,7 @@ from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import PATCH, Object, StepOutput
 from forge.plan.resources import ServiceResource
+from forge.plan.secret_inputs import missing_inputs
 from forge.plan.values import Desired, Key, Owner, RecordPhase
 from forge.spec.load import Loaded
 from forge.spec.redaction.origins import KnownValues, add_values, known_values
@@ -49,6 +51,8 @@ def add_local_secrets(
     for path in {path for project in loaded.compose_projects for path in project.secret_files}:
         with _noting(errors):
             known.add_entry("", read_secret_file(path))
+    if state:
+        known.missing_inputs = missing_inputs(loaded, state.secret_inputs, state.key)
     for value in state.secret_captures if state else ():
         known.add_marked(value.encode())
     for record in state.resources.values() if state else ():
@@ -126,15 +130,27 @@ def all_secrets(lab: LocatedLab, *, skip_unreachable: bool = False) -> KnownValu
     return known
 
 
-def reason_mask(lab: LocatedLab) -> Callable[[str], str]:
-    """Return the mask for the reasons in `status`, which quote resources' messages and health checks.
+def reason_mask(lab: LocatedLab, *, withholds: bool) -> Callable[[str | None, str], str]:
+    """Return the function that masks a reason in `status`, given its cluster (None for a service's).
 
-    `status` must work on a broken lab. If the set cannot be built, only the patterns apply.
+    `status` must work on a broken lab. If a part of the set is unknown, *withholds* replaces a cluster's
+    reasons with a notice. Otherwise they are masked as far as possible.
     """
     known = KnownValues()
-    with suppress(ForgeError):
+    try:
         known = all_secrets(lab, skip_unreachable=True)
-    return known.redactor(only_secret=True).text
+        missing = known.missing_inputs
+        notice = f"the reason is withheld: {missing.what}: {missing.why}" if missing else ""
+    except ForgeError as error:
+        notice = f"the reason is withheld, because the lab's secrets cannot be read ({error.code})"
+    redactor = known.redactor(only_secret=True)
+
+    def mask(cluster: str | None, reason: str) -> str:
+        if withholds and cluster and reason:
+            reason = notice or known.withheld.get(cluster, reason)
+        return redactor.text(reason)
+
+    return mask
 
 
 def add_running_clusters(known: KnownValues, state: State, adapters: LabAdapters) -> None:
@@ -173,17 +189,35 @@ def _add_permitted(known: KnownValues, state: State, adapters: LabAdapters, clus
 
 
 def add_cluster_secrets(known: KnownValues, kube: Kube, spaces: Iterable[str]) -> None:
-    """Add the Secrets in these namespaces, except Helm's releases, and the credentials in their pods."""
-    for namespace in spaces:
-        for secret in kube.select("secrets", namespace, fields="type!=helm.sh/release.v1"):
-            add_secret(known, secret)
-        pods = kube.select("pods", namespace)
-        for pod in pods:
-            add_pod_values(known, pod)
-        for place in {(pod["metadata"]["namespace"], name) for pod in pods for name in _config_maps(pod)}:
-            source = unless_refused(partial(kube.get, "v1", "ConfigMap", *place)) or {}
-            for variable, value in (source.get("data") or {}).items():
-                known.add_credentials(variable, value)
+    """Add the Secrets in these namespaces, except Helm's releases, and the credentials in their pods.
+
+    If RBAC forbids one of these lists, the others are added before its error is raised.
+    """
+    forbidden = None
+    for namespace, add in product(spaces, (_add_secrets, _add_pods)):
+        try:
+            add(known, kube, namespace)
+        except ForgeError as error:
+            if error.code != FORBIDDEN:
+                raise
+            forbidden = forbidden or error
+    if forbidden:
+        raise forbidden
+
+
+def _add_secrets(known: KnownValues, kube: Kube, namespace: str) -> None:
+    for secret in kube.select("secrets", namespace, fields="type!=helm.sh/release.v1"):
+        add_secret(known, secret)
+
+
+def _add_pods(known: KnownValues, kube: Kube, namespace: str) -> None:
+    pods = kube.select("pods", namespace)
+    for pod in pods:
+        add_pod_values(known, pod)
+    for place in {(pod["metadata"]["namespace"], name) for pod in pods for name in _config_maps(pod)}:
+        source = unless_refused(partial(kube.get, "v1", "ConfigMap", *place)) or {}
+        for variable, value in (source.get("data") or {}).items():
+            known.add_credentials(variable, value)
 
 
 def _config_maps(pod: Object) -> Iterator[str]:

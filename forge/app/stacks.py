@@ -111,7 +111,12 @@ def stack_of(key: Key) -> str:
 
 
 def status(
-    lab: LocatedLab, cluster: str | None, stack: str | None, request: RunOptions = DEFAULTS
+    lab: LocatedLab,
+    cluster: str | None,
+    stack: str | None,
+    request: RunOptions = DEFAULTS,
+    *,
+    withholds: bool = True,
 ) -> tuple[ObjectStatus, ...]:
     """Return the readiness of each object that the selected stacks applied. Needs no forge.yaml.
 
@@ -139,11 +144,11 @@ def status(
 
     results = parallel_map(of_cluster, list(records), _MAX_WORKERS)
     held = {fault.uid: f"by {fault}" for fault in state.faults if fault.uid}
-    found = tuple(_mark_faulted(line, held) for lines in results for line in lines)
-    if not any(line.reason for line in found):
-        return found
-    mask = reason_mask(lab)
-    return tuple(replace(line, reason=mask(line.reason)) for line in found)
+    found = [line for lines in results for line in lines]
+    if any(line.reason for line in found):
+        mask = reason_mask(lab, withholds=withholds)
+        found = [replace(line, reason=mask(line.step.cluster, line.reason)) for line in found]
+    return tuple(_mark_faulted(line, held) for line in found)
 
 
 def _mark_faulted(line: ObjectStatus, held: Mapping[str, str]) -> ObjectStatus:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 
 from forge.app.lab import LocatedLab, now
 from forge.app.live_services import with_replicas
@@ -323,15 +324,15 @@ def _judge_services(
     return dict(zip(running, parallel_map(health, running, _WORKERS), strict=True))
 
 
-def masked(lab: LocatedLab, found: LabStatus) -> LabStatus:
+def masked(lab: LocatedLab, found: LabStatus, *, withholds: bool) -> LabStatus:
     """Return the status without secrets. A healthy lab's rows quote nothing, so its secrets are not read."""
     if not any(row.health is Health.UNHEALTHY or row.remarks for row in found.rows):
         return found
     with IMPORT_LOCK:
         from forge.app.secrets import reason_mask
 
-    mask = reason_mask(lab)
-    return replace(found, rows=tuple(with_reasons(row, mask) for row in found.rows))
+    mask = reason_mask(lab, withholds=withholds)
+    return replace(found, rows=tuple(with_reasons(row, partial(mask, row.key.cluster)) for row in found.rows))
 
 
 def only_services(found: LabStatus, names: Sequence[str]) -> LabStatus:

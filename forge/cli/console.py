@@ -32,6 +32,8 @@ class Console:
         self.err = Style(wants_colour(os.environ, is_terminal=sys.stderr.isatty()))
         self.is_live = sys.stderr.isatty() and os.environ.get("TERM") != "dumb" and not self.is_json
         self.is_quiet = False
+        # Output that may be kept in a log must not have text that could not be masked.
+        self.may_be_logged = not sys.stdout.isatty() or "CI" in os.environ
         self._lock = threading.Lock()
         self.lab: LocatedLab | None = None
 

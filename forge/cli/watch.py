@@ -85,7 +85,7 @@ def watch_status(lab: LocatedLab, console: Console, *, wide: bool = False) -> No
         streams.on_reader_closed(sys.stdout, stop.set)
         while not stop.is_set():
             try:
-                found = masked(lab, status(lab, note_once))
+                found = masked(lab, status(lab, note_once), withholds=console.may_be_logged)
             except ForgeError as error:
                 if previous != str(error):
                     console.error(error)

@@ -15,7 +15,6 @@ from forge.app.secrets import all_secrets
 from forge.errors import ForgeError
 from forge.fault_run.error_lines import ServiceLog
 from forge.plan.interfaces.host import LogLine
-from forge.plan.secret_inputs import missing_inputs
 
 _LOG_TAIL = 1000
 _SEARCHED_LINES = 20_000
@@ -35,9 +34,6 @@ def since_fault(
         request = LogRequest(tail=_SEARCHED_LINES, since=since, only_services=True)
         for line in LabLogs(lab, request).stored():
             lines.setdefault(line.service, []).append(line)
-        state = lab.state()
-        if missing_inputs(lab.load(), state.secret_inputs, state.key):
-            names = ()
         for name in filter(lambda name: "/" in name, names):
             pods = replace(request, names=(name,), only_services=False)
             # The sort keeps the lines of each pod's stack traces together.
@@ -50,7 +46,8 @@ def since_fault(
         return {}
     logs = {}
     for name, own in lines.items():
-        if not own or ("/" in name and name.partition("/")[0] in known.withheld):
+        cluster, is_workload, _ = name.partition("/")
+        if not own or (is_workload and (known.missing_inputs or cluster in known.withheld)):
             continue
         ordered = sorted(own, key=lambda line: line.at >= restored_at)
         masked = masker.log(line.text for line in ordered).split("\n")

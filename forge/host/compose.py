@@ -65,9 +65,9 @@ def read_project(
 
     project = Project(model, str(project_folder), str(folder), model.get(_VARIABLES) or {})
     project.file_variable = model.get(_FILES) or ""
-    for name in sorted(set(_UNSET.findall(log))):
-        message = f"the variable {name} is not set, so Compose reads it as empty"
-        project.warn((), message, "export it, set it in .env, or pass it with --set")
+    for variable in inputs.unset(log):
+        message = f"the variable {variable} is not set, so Compose reads it as empty"
+        project.warn((), message, "export it, set it in .env, or pass it with --set; write a literal $ as $$")
     return project
 
 
@@ -155,6 +155,22 @@ class _Inputs:
         for binding in parse_stream(io.StringIO(self._read(file))):
             if binding.key and binding.value:
                 self.assignments.append((binding.key, binding.value))
+
+    def unset(self, log: str) -> list[str]:
+        """Return the name of each variable that Compose's log calls unset, or else its place.
+
+        A `$NAME` without braces may be the end of a password, so it is not quoted.
+        """
+        return sorted({self._name_or_place(name) for name in _UNSET.findall(log)})
+
+    def _name_or_place(self, name: str) -> str:
+        place = "after a $ in the project's files"
+        for file, text in reversed(self.texts.items()):
+            if re.search(rf"\$\{{{name}\b", text or ""):
+                return name
+            if found := re.search(rf"(?<!\$)\${name}\b", text or ""):
+                place = f"at {file}:{found.string.count('\n', 0, found.start()) + 1}"
+        return place
 
     def _read(self, file: Path) -> str:
         if re.search("[$~]", str(file)):
@@ -245,6 +261,6 @@ def _reason(log: str, inputs: _Inputs, environ: Mapping[str, str]) -> str:
     lines = known.redactor().text(log, patterns=False).splitlines()
     reason = " ".join(line.strip() for line in lines if line.strip() and not _LOG_LINE.match(line))
     reason = _QUOTED_LINE.sub(r"\1 ***", reason)
-    if unset := sorted(set(_UNSET.findall(log))):
+    if unset := inputs.unset(log):
         reason += f" (not set: {', '.join(unset)})"
     return reason

@@ -193,7 +193,9 @@ def _yaml_problem(error: Exception, text: str, file: str, line: int) -> _Problem
     ):
         return _Problem(place, "tabs are not allowed here: indent with spaces")
     reason = getattr(error, "problem", None) or str(error).splitlines()[0]
-    return _Problem(place, f"{reason}")
+    if "undefined alias" in reason or "for the tag" in reason:  # PyYAML quotes it, and it may be a password
+        reason = "an unknown alias or tag: quote a value that begins with * or !"
+    return _Problem(place, reason)
 
 
 def _expand_lists(value: object, place: str) -> Iterator[tuple[Any, str]]:

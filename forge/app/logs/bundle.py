@@ -15,7 +15,7 @@ from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import LocatedLab, require_running
 from forge.app.live_services import observe_services
 from forge.app.logs.custom_resources import custom_kinds, custom_resources
-from forge.app.secrets import add_cluster_secrets, add_service_values, lab_secrets
+from forge.app.secrets import add_cluster_secrets, add_running_clusters, add_service_values, lab_secrets
 from forge.app.status import status
 from forge.app.systems import system_of
 from forge.errors import ForgeError, OperationFailed, UsageError
@@ -26,7 +26,6 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.reports.status import ResourceStatus
 from forge.plan.resources import Driver
-from forge.plan.secret_inputs import missing_inputs
 from forge.plan.values import Key, RecordPhase
 from forge.render.logs import LogStyle, log_line
 from forge.render.status import status_json
@@ -110,12 +109,11 @@ def workload_logs(lab: LocatedLab, name: str) -> dict[str, object]:
         target, state = parse(name), lab.state()
         if Key("cluster", target.cluster) not in state.resources:
             return {}
-        loaded = lab.load()
-        if error := missing_inputs(loaded, state.secret_inputs, state.key):
-            return {f"removed/{target.cluster}/withheld.txt": f"{error.what}: {error.why}"}
         with closing(Adapters(lab, state.runtime, state.owner)) as adapters:
+            bundle = LogBundle(known=lab_secrets(lab, lab.load(), state, adapters))
+            if error := bundle.known.missing_inputs:
+                return {f"removed/{target.cluster}/withheld.txt": f"{error.what}: {error.why}"}
             kube = adapters.kube(target.cluster)
-            bundle = LogBundle(known=lab_secrets(lab, loaded, state, adapters))
             spaces = [target.namespace] if target.namespace else state.used_namespaces(target.cluster)
             add_cluster_secrets(bundle.known, kube, spaces)
             for namespace in spaces:
@@ -171,9 +169,8 @@ def _collect(lab: LocatedLab, tail: int) -> LogBundle:
         with bundle.part("services"):
             if found is not None:
                 _collect_services(bundle, lab, found.rows, tail)
-        missing = missing_inputs(loaded, state.secret_inputs, state.key)
         for cluster in sorted(unread):
-            if missing:
+            if missing := bundle.known.missing_inputs:
                 bundle.problems.append(f"skipped cluster {cluster}: {missing.what}: {missing.why}")
                 continue
             with bundle.part(f"cluster {cluster}"):
@@ -187,6 +184,8 @@ def _collect(lab: LocatedLab, tail: int) -> LogBundle:
             if any(key.kind == "step" and key.cluster == cluster for key in state.resources):
                 with bundle.part(f"the custom resources of cluster {cluster}"):
                     _collect_custom_resources(bundle, adapters, state, cluster)
+        if unread:  # a service may have logged a Secret of a cluster that is withheld
+            add_running_clusters(bundle.known, state, adapters)
     if found is not None:
         rows = tuple(_without_reasons(row, unread) for row in found.rows)
         bundle.files["status.json"] = status_json(replace(found, rows=rows))

@@ -141,8 +141,6 @@ class ClusterReader:
                 found += (Workload(ref, health, verdict.state.value, verdict.reason),)
             elif verdict.remark and not verdict.is_judged:
                 found += (Workload(ref, ItemHealth.UNKNOWN, verdict.state.value, verdict.remark),)
-        if self._masker.missing_inputs:
-            return tuple(replace(one, reason="") for one in found)
         seen, (before, at) = (state.generation, {one.reason for one in found}), self._secrets_read
         if seen != before or time.monotonic() - at > _SECRETS_EVERY_S:
             # A failure's reason may quote a secret. If the user may not read the Secrets, it cannot be masked
@@ -150,7 +148,8 @@ class ClusterReader:
             if not unless_refused(lambda: self._learn_secrets(kube, spaces)):
                 return tuple(replace(one, reason="") for one in found)
             self._secrets_read = seen, time.monotonic()
-        return found
+        # The Secrets are read in any case, because a service's log may quote them.
+        return tuple(replace(one, reason="") for one in found) if self._masker.missing_inputs else found
 
     def details(self, state: State) -> Details:
         """Return the cluster's addresses, driver, nodes and latest warning events, for the details panel."""
@@ -235,7 +234,6 @@ class ClusterReader:
         This also adds the Secrets of their namespaces to the masker, with which the caller must mask the
         lines.
         """
-        self._require_inputs()
         kube = self._adapters.kube(self._name)
         containers = []
         for pod in _list(kube, "pods", self._namespaces(state)):
@@ -243,6 +241,7 @@ class ClusterReader:
                 containers += containers_of(self._name, pod)
         logs = parallel_map(lambda container: stored_lines(kube, container, tail, 0.0), containers, 4)
         self._learn_secrets(kube, {container.log.namespace for container in containers})
+        self._require_inputs()
         return logs
 
     def _with_pods(self, kube: Kube, ref: ObjectRef) -> tuple[Object | None, Sequence[Object]]:
@@ -277,8 +276,10 @@ class ClusterReader:
 
     def _learn_secrets(self, kube: Kube, spaces: Iterable[str]) -> bool:
         found = self._masker.blank()
-        add_cluster_secrets(found, kube, spaces)
-        self._masker.learn(found)
+        try:
+            add_cluster_secrets(found, kube, spaces)
+        finally:
+            self._masker.learn(found)
         return True
 
     def _namespaces(self, state: State) -> Sequence[str]:

@@ -10,7 +10,6 @@ from forge.app.masker import Masker
 from forge.app.secrets import lab_secrets
 from forge.errors import ForgeError
 from forge.plan.images.registries import with_registry_services
-from forge.plan.secret_inputs import missing_inputs
 from forge.plan.values import Owner
 from forge.spec.load import Loaded
 from forge.spec.model import EnvironmentSpec
@@ -99,10 +98,11 @@ class WatchedFiles:
         self.spec, self.config_error = None, loaded if isinstance(loaded, ForgeError) else None
         if isinstance(loaded, Loaded):
             self.spec = with_registry_services(loaded.environment, self.state.runtime or "embedded").spec
-            self._masker.missing_inputs = missing_inputs(loaded, self.state.secret_inputs, self.state.key)
             adapters = Adapters(self._lab, self.state.runtime, self.state.owner)
             try:
-                self._masker.learn(lab_secrets(self._lab, loaded, self.state, adapters))
+                known = lab_secrets(self._lab, loaded, self.state, adapters)
+                self._masker.missing_inputs = known.missing_inputs
+                self._masker.learn(known)
             except ForgeError as error:
                 self.config_error = error
 

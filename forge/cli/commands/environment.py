@@ -330,7 +330,7 @@ def status(
             from forge.cli.watch import watch_status
 
             watch_status(lab, console, wide=wide)
-        found = masked(lab, use_case(lab, console.note))
+        found = masked(lab, use_case(lab, console.note), withholds=console.may_be_logged)
         print_status(found, console, wide=wide)
     if found.config_error is not None:
         raise typer.Exit(found.config_error.exit_code)
@@ -364,7 +364,7 @@ def ps(
 
     with session(flags, search=()) as (lab, console):
         named = replace(lab, named=tuple(names or ()))
-        found = masked(named, use_case(named, console.note))
+        found = masked(named, use_case(named, console.note), withholds=console.may_be_logged)
         print_status(only_services(found, names) if names else found, console)
 
 

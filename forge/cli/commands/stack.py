@@ -113,7 +113,7 @@ def status(
 
     cluster = cluster or cluster_flag
     with session(flags, search=[cluster] if cluster else []) as (lab, console):
-        lines = use_case.status(lab, cluster, stack)
+        lines = use_case.status(lab, cluster, stack, withholds=console.may_be_logged)
         console.result(objects_lines(lines, console.out), objects_json(lines))
     if not all(line.readiness.is_ok for line in lines):
         raise typer.Exit(6)

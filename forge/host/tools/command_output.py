@@ -3,6 +3,7 @@
 import signal
 from collections import deque
 from collections.abc import Collection, Iterator
+from functools import lru_cache
 
 from forge.errors import Interrupted
 from forge.host.command import RunningCommand
@@ -37,7 +38,7 @@ def follow(
     With *hide_stdout*, only stderr is reported. The result's copy of stdout is not masked. On cancellation,
     the command gets SIGTERM and Interrupted FG0757 is raised.
     """
-    redactor = LogRedactor(secret.encode(errors="replace") for secret in secrets)
+    redactor = _redactor(frozenset(secrets))
     tail: deque[str] = deque(maxlen=KEPT_LINES)
     output, is_line_start = bytearray(), {"stdout": True, "stderr": True}
     key_lines = {"stdout": PrivateKeyLines(), "stderr": PrivateKeyLines()}
@@ -59,6 +60,11 @@ def follow(
             progress(shown)
         is_line_start[stream] = line.endswith(b"\n")
     return CommandResult(running.code or 0, tuple(tail), bytes(output), is_truncated)
+
+
+@lru_cache(maxsize=2)  # most commands of a run have the same secrets
+def _redactor(secrets: frozenset[str]) -> LogRedactor:
+    return LogRedactor(secret.encode(errors="replace") for secret in secrets)
 
 
 def _lines(running: RunningCommand, program: str, cancel: Cancel) -> Iterator[tuple[str, bytes]]:

@@ -123,7 +123,7 @@ def with_reasons(row: ResourceStatus, rewrite: Callable[[str], str]) -> Resource
             old, reason=rewrite(old.reason), remark=rewrite(old.remark), unnamed=rewrite(old.unnamed)
         )
         workloads.append(replace(one, verdict=new))
-    remarks = tuple(map(rewrite, row.remarks))
+    remarks = tuple(dict.fromkeys(map(rewrite, row.remarks)))
     detail = rewrite(row.health_detail)
     return replace(row, health_detail=detail, remarks=remarks, workloads=tuple(workloads))
 

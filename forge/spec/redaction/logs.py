@@ -33,7 +33,8 @@ _PROSE = rf"""(?-i:[A-Za-z][a-z]{{0,15}}|[A-Z]{{1,5}})(?:=\\?"|{_VALUE_END})"""
 """Matches a word after `Bearer` or `Basic` that is no token, as in "invalid bearer token" or `realm="x"`."""
 _LABELS = [re.compile(rf"""{one}(?=["'\\=:])""") for one in CERTAIN_ENDINGS]
 _LABELS += map(re.compile, ("authorization", "bearer ", "basic "))
-"""What `_AFTER_LABEL` needs on a line, in lower case. Separate patterns are much faster than one."""
+"""The labels at which `_AFTER_LABEL` is tried, in lower case. Separate patterns are much faster than one."""
+_NAME = re.compile(r"[\w.-]*")
 _AFTER_LABEL = re.compile(
     rf"""(?:{CERTAIN_ENDING}(?:=["']?|\\?["']:[ ]?\\?["'])"""
     # A name after a slash is a resource's key, as in "secret/db-password: not created yet".
@@ -76,12 +77,15 @@ class LogRedactor:
     def __init__(
         self, secrets: Iterable[bytes], words: Iterable[str] = (), names: Iterable[str] = ()
     ) -> None:
-        values = {secret for secret in secrets if len(secret) >= _MIN_LENGTH} - {b"true", b"false"}
-        self._words = {word for word in words if len(word) >= _MIN_LENGTH and word.encode() not in values}
+        values = {secret for secret in secrets if _is_masked(secret.decode("latin-1"))}
+        self._words = {word for word in words if _is_masked(word) and word.encode() not in values}
         values |= {word.encode() for word in self._words}
         lines = {line.strip() for value in values for line in value.decode("utf-8", "replace").splitlines()}
         headings = {line for line in lines if is_heading(line) and line.encode() not in values}
-        self._plain = _Index(line for line in lines - headings if len(line) >= _MIN_LENGTH)
+        # A script's line `pass` must not be masked in "password".
+        whole = {value.strip().decode("latin-1") for value in values}
+        self._short_lines = {line for line in lines - whole if len(line) < 8 and line.isalpha()}
+        self._plain = _Index(filter(_is_masked, lines - headings))
         self._encoded = _Index({form for value in values for form in _encodings(value)})
         self._names = set(names)
 
@@ -123,12 +127,12 @@ class LogRedactor:
     def _known(self, text: str) -> list[Span]:
         runs = b" ".join(set(text.encode("ascii", "replace").translate(_ONLY_RUNS).split())).decode()
         chunks = {"", *_CHUNK.findall(runs)}
-        spans = [
-            (start, end)
-            for value, (start, end) in self._plain.find(text, runs, chunks)
-            if value not in self._words
-            or not (text[start - 1 : start].isalpha() or text[end : end + 1].isalpha())
-        ]
+        spans = []
+        for value, (start, end) in self._plain.find(text, runs, chunks):
+            before = text[start - 1 : start] if value in self._words else ""
+            after = text[end : end + 1] if value in self._words or value in self._short_lines else ""
+            if not (before.isalpha() or after.isalpha()):
+                spans.append((start, end))
         # The first and last characters of a value in base64 depend on the bytes around it, so they are not
         # part of the match. The whole encoded word is masked to cover them.
         done = 0
@@ -161,13 +165,22 @@ def is_heading(line: str) -> bool:
     return bool(_HEADING.fullmatch(line)) and not looks_generated(line)
 
 
+def _is_masked(value: str) -> bool:
+    return len(value) >= _MIN_LENGTH and value.strip().lower() not in ("true", "false")
+
+
 def _credentials(text: str) -> Iterator[re.Match[str]]:
     lowered = text.encode("ascii", "replace").lower().decode()  # str.lower may change the length
+    starts = {found.start() for label in _LABELS for found in label.finditer(lowered)}
+    for at in [at for at in starts if lowered.startswith(("api-key: ", "password: "), at)]:
+        # This form is matched from the start of its name, as in `db.password: `.
+        name = _NAME.match(text[max(0, at - 64) : at][::-1])
+        starts.add(at - len(name[0]) if name else at)
     end = 0
-    for at in sorted(found.start() for label in _LABELS for found in label.finditer(lowered)):
-        if at >= end:
-            end = text.find("\n", at) + 1 or len(text)
-            yield from _AFTER_LABEL.finditer(text, text.rfind("\n", 0, at) + 1, end)
+    for at in sorted(starts):
+        if at >= end and (match := _AFTER_LABEL.match(text, at)):
+            end = match.end()
+            yield match
     for pattern in _CREDENTIALS:
         yield from pattern.finditer(text)
 

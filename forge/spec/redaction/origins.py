@@ -11,6 +11,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
+from forge.errors import ForgeError
 from forge.spec.parser.nodes import Path
 from forge.spec.redaction.logs import LogRedactor, credentials_in, is_heading
 from forge.spec.redaction.names import (
@@ -20,7 +21,7 @@ from forge.spec.redaction.names import (
     may_select_key,
     names_connection_detail,
 )
-from forge.spec.redaction.shape import generated_words, looks_generated
+from forge.spec.redaction.shape import generated_words, has_token, looks_generated
 from forge.spec.redaction.spans import COMMAND_KEYS
 from forge.spec.redaction.values import FREE_FORM, MASK, fields_of, without_secrets
 
@@ -61,6 +62,7 @@ class KnownValues:
         public: The values of the inputs with `secret: false`, which join by no name and no shape.
         names: The lab's names, image references and folders, which every output shows whole.
         withheld: For each cluster whose Secrets could not be read, the notice that replaces its output.
+        missing_inputs: Names the secret inputs of `up` that the set lacks. A cluster's text may quote them.
         was_input: Recognises the value that a secret input had in an earlier `up`, which a pod may still use.
     """
 
@@ -69,6 +71,7 @@ class KnownValues:
     public: set[str] = field(default_factory=set)
     names: set[str] = field(default_factory=set)
     withheld: dict[str, str] = field(default_factory=dict)
+    missing_inputs: ForgeError | None = None
     was_input: Callable[[str], bool] = field(default=lambda _: False)
 
     def add_marked(self, value: bytes) -> None:
@@ -81,19 +84,22 @@ class KnownValues:
         self.add_credentials(name, value, is_named=is_marked)
         if is_marked or (is_secret_name(name) and value not in self.public):
             self.add_marked(_encode(value))
+            self.add_generated(value, only=has_token)
         elif (
             not (_PORT_NAME.fullmatch(name) and _PORT_NUMBER.fullmatch(value)) and value not in _THIS_MACHINE
         ):
             self.inputs.add(value)
 
     def add_entry(self, key: str, value: bytes, *, has_siblings: bool = False) -> None:
-        """Add an entry of a Secret or the like, unless it is a host, port, user or database.
+        """Add an entry of a Secret or the like, unless it is a readable host, port, user or database.
 
         A Secret with several entries often holds settings too, such as `LOG_LEVEL: error`. So with
         *has_siblings*, a short word under a harmless name is left out.
         """
         text = value.decode("utf-8", "replace")
         self.add_credentials("", text)
+        if "\n" not in text.strip():  # an error may quote a token alone, such as a webhook's path
+            self.add_generated(text, only=has_token)
         if names_connection_detail(key) and _ONE_NAME.fullmatch(text.strip()):
             return
         if has_siblings and _SHORT_WORD.fullmatch(text) and not may_name_secret(key):
@@ -121,11 +127,11 @@ class KnownValues:
         if "\n" not in value.strip() and "{{" not in value and self._is_generated(value):
             self._add(_encode(value))
 
-    def add_generated(self, text: str) -> None:
-        """Add the words of a text that look generated."""
+    def add_generated(self, text: str, only: Callable[[str], bool] = bool) -> None:
+        """Add the words of a text that look generated, if they pass the test *only*."""
         # A certificate is public, and `add_credentials` takes a private key as a whole.
         for word in generated_words(_PEM_BLOCK.sub(" ", text)):
-            if self._is_generated(word):
+            if only(word) and self._is_generated(word):
                 self._add(_encode(word))
 
     def add_credentials(self, name: str, value: str, *, is_named: bool = False) -> None:

@@ -7,6 +7,7 @@ whatever its alphabet.
 
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 from itertools import pairwise, starmap
 
 from forge.spec.redaction.names import is_secret_name
@@ -41,11 +42,17 @@ _OPTION = re.compile(r"\A(?:--[\w.-]+=|-[A-Za-z])")
 _DIRECTIVE = re.compile(r"""(?<![\w./$-])([\w.-]++)(?:>|["']?[ \t]++)(?=[^\s{])""")
 
 
+@lru_cache(maxsize=4096)  # each command step reads the clusters' Secrets again
 def looks_generated(text: str) -> bool:
     """Whether a text has at least 8 characters, and is not just words and numbers."""
     text = _SYNTAX.sub(" ", text)
     words = {*text.split(), *_RUN.findall(text)}
     return any(map(_is_random_hex, _HEX.findall(text))) or any(map(_is_odd, words))
+
+
+def has_token(text: str) -> bool:
+    """Whether a text has a generated run of 12 letters and digits, which names like `neo4j-db` lack."""
+    return any(len(run) >= _LONG_RUN and looks_generated(run) for run in _RUN.findall(text))
 
 
 def generated_words(text: str) -> Iterator[str]:

@@ -45,7 +45,7 @@ def command_failed(name: str, command: str, code: int, lines: tuple[str, ...]) -
         "FG0740",
         f"{name}: {command} failed",
         why=f"it exited with code {code}",
-        hint="see the command's output above; its changes were not rolled back",
+        hint="fix the cause, and run it again; its changes were not rolled back",
         changed=None,
         detail=lines[-20:],
     )

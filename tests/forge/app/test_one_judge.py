@@ -54,7 +54,7 @@ class Lab(FakeClusterLab):
         """Return the step's health, and what each of the three readers says."""
         rows = status(self.lab, print, self.request).rows
         step = next(row for row in rows if row.key.kind == "step")
-        lines = stacks.status(self.lab, None, None, self.request)
+        lines = stacks.status(self.lab, None, None, self.request, withholds=False)
         state = self.lab.state()
         desired = {row.key: row.desired for row in rows}
         page = other_verdicts(self.adapters(self.lab, "", state.owner), state, "dev", desired, Look(0, 0))

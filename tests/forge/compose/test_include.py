@@ -191,10 +191,18 @@ def test_a_service_only_on_internal_networks_publishes_no_port(make, networks, p
 
 
 def test_differences_are_warned_of(make):
-    text = ONE + "    networks: [f, b]\n    command: $NOT_SET\nnetworks: {f: {}, b: {internal: true}}"
+    text = ONE + "    networks: [f, b]\n    command: ${NOT_SET}\nnetworks: {f: {}, b: {internal: true}}"
     said = problems_text(make({"compose.yaml": text}).load().warnings, coloured=False)
     for words in ("NOT_SET is not set", "b, f become one", "b is internal"):
         assert words in said
+
+
+@pytest.mark.parametrize("rest", ["", "    user: ${WHO:?}\n"], ids=["warning", "error"])
+def test_what_follows_a_dollar_in_a_password_is_not_quoted(make, rest):
+    text = f"{ONE}    command: [run, '${{WORD}}']\n{rest}"
+    lab = make({"compose.yaml": text, ".env": "A=1\nWORD=abc$canary"})
+    said = problems_text(errors(lab) if rest else lab.load().warnings, coloured=False)
+    assert (".env:2" in said, "canary" in said) == (True, False)
 
 
 def test_two_projects_cannot_have_one_service(make):

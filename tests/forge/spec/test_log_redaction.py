@@ -1,10 +1,11 @@
 """Masking of exported logs."""
 
 import base64
+import random
 
 import pytest
 
-from forge.spec.redaction.logs import LogRedactor
+from forge.spec.redaction.logs import _AFTER_LABEL, LogRedactor, credentials_in
 from forge.spec.redaction.origins import known_values
 from forge.spec.redaction.private_keys import PrivateKeyLines
 from tests.forge.spec.reading import HEAD, load_text
@@ -145,3 +146,14 @@ def test_the_detail_lines_of_an_error_are_masked_as_one_text():
 )
 def test_a_private_key_is_masked_in_output_that_is_shown_line_by_line(lines, shown):
     assert list(map(PrivateKeyLines().mask, lines)) == (shown or lines)
+
+
+def test_matching_at_each_label_finds_what_a_search_of_the_whole_text_finds():
+    pieces = (
+        "password", "Password: ", "x-api-key: ", "db.", "secret/", "token=", "secret_key=", '"', "'", "\\", ": ", ":",
+        " ", "\n", "Bearer ", "basic ", "Authorization: ", "true", "abc", "é", "&", "a" * 40, "_pw=", "=",
+    )  # fmt: skip
+    chance = random.Random(0)
+    for _ in range(3000):
+        text = "".join(chance.choices(pieces, k=10))
+        assert list(credentials_in(text)) == [match[1] for match in _AFTER_LABEL.finditer(text)], text

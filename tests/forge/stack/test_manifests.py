@@ -123,6 +123,12 @@ def test_a_non_object_is_rejected_with_its_location(text: str, reason: str, line
     assert (error.place.file, error.place.line) == ("a.yaml", line)
 
 
+@pytest.mark.parametrize("password", ["*canary", "!canary", "!!canary", "!a!canary"])
+def test_an_unquoted_password_is_not_quoted(password: str) -> None:
+    error = refused(("a.yaml", f"{HEAD}data:\n  a: {password}\n".encode()))
+    assert ("tag" in error.why, "canary" in f"{error}{error.why}{error.detail}") == (True, False)
+
+
 def test_problems_of_all_files_are_reported_together() -> None:
     error = refused(("a.yaml", b"kind: X\n---\n- 1\n"), ("b.yaml", b"\xff"))
     assert error.what == "3 documents of the manifests cannot be read"

@@ -12,6 +12,8 @@ import shutil
 import sqlite3
 import string
 import subprocess
+import sys
+from contextlib import suppress
 from urllib.parse import quote
 
 import pytest
@@ -43,6 +45,8 @@ spec:
         - {type: exec, command: [cat, captured.txt], capture: word, secret: true}
         - {type: helm, release: r, chart: r/c, version: "1", valuesFiles: [values.yaml], when: "{{ captures.east.word }} == never"}
         - {type: configmap, name: settings, data: {hook: "${env:HOOK}"}}
+        - {type: kubeconfig, serviceAccount: pods, namespace: default, target: .forge/runtime/pods, address: host, context: ci}
+        - {type: kubeconfig, serviceAccount: secrets, namespace: default, target: .forge/runtime/secrets, address: host, context: ci}
         - {type: wait, resource: pod/web, condition: Ready, timeout: 60s}
         - {type: exec, command: [sh, -c, "cat printed.txt; exit STATUS"]}
   services:
@@ -51,6 +55,8 @@ spec:
       envFile: app.env
       env: {HOOK: "${env:HOOK}", STRIPE_SK: <variable>}
 """
+READER = '    - {name: reader, command: [sh, -c, "cat fetched.txt; exec sleep 600"]}\n'
+"""A service that is given no secret, and prints those that it has fetched."""
 FAILING_JOB = '    - {name: job, job: true, command: [sh, -c, "cat printed.txt; exit 1"], dependsOn: [api]}\n'
 OBJECTS = """
 {apiVersion: v1, kind: Secret, metadata: {name: patched}, stringData: {word: <patched>}}
@@ -59,6 +65,15 @@ apiVersion: v1
 kind: Secret
 metadata: {name: db}
 stringData: {word: <manifest>, host: localhost, port: "5432", user: app_rw, database: orders, password: postgres}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: app}
+stringData:
+  orders-db: <detail>
+  HOOK: https://hooks.example.org/services/<part>
+  DEBUG: "False"
+  start.py: "try:\\n  start()\\nexcept OSError:\\n  pass\\n"
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -85,9 +100,35 @@ spec:
       command: [sh, -c, "cat FOLDER/printed.txt; exec sleep 600", --requirepass, <pod_flag>]
       env: [{name: DB_PASSWORD, value: <pod>}]
 """
+READS_ONLY = """
+---
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: KIND}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: KIND}
+rules: [{apiGroups: [""], resources: [KIND], verbs: [get, list]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: KIND}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: KIND}
+subjects: [{kind: ServiceAccount, name: KIND, namespace: default}]
+"""
+GUEST = """
+apiVersion: forge.praxis.dev/v1alpha1
+kind: Environment
+metadata: {name: guest}
+spec:
+  runtime: {provider: embedded}
+  network: {loadBalancer: {type: none}}
+  clusters: [{name: shared, driver: existing, context: ci, kubeconfig: kubeconfig, stacks: [s]}]
+  stacks: {s: {steps: [{type: exec, command: [sh, -c, "cat printed.txt; exit 1"]}]}}
+"""
+READABLE_BY = {"pods": ("pod", "pod_flag"), "secrets": ("manifest", "operator", "detail", "part")}
 FILES = {
     "forge.yaml": LAB,
-    "objects.yaml": OBJECTS,
+    "objects.yaml": OBJECTS + "".join(READS_ONLY.replace("KIND", kind) for kind in READABLE_BY),
     "operator.sh": "kubectl create secret generic made --from-literal=word=<operator>\nkubectl apply -f alert.json",
     "word.txt": "<files>",
     "captured.txt": "<capture>",
@@ -97,7 +138,7 @@ FILES = {
 }
 ONLY_IN_CLUSTER = ("manifest", "operator", "pod", "pod_flag")
 BY_ORIGIN_OR_NAME = ("input", "generated", "capture", "files", "patched", "values", "env_file", "flag")
-BY_SHAPE = ("word", "variable", "value")
+BY_SHAPE = ("word", "variable", "value", "detail", "part")
 TREES = (
     "walnut",
     "hazel",
@@ -139,7 +180,8 @@ def real_errors():
     with pytest.raises(sqlite3.OperationalError) as sqlite:
         sqlite3.connect("/nowhere/app.db")
     psql = 'psql: error: connection to server at "localhost", port 5432 failed: FATAL:  role "app_rw" does not exist'
-    return [*lines, str(sqlite.value), psql]
+    login = 'FATAL:  password authentication failed for user "app_rw"'
+    return [*lines, str(sqlite.value), psql, login, "Ready: False"]
 
 
 def write_lab(folder, canaries):
@@ -156,6 +198,9 @@ def write_lab(folder, canaries):
         )
     lines = [" | ".join(forms[start : start + 2]) for start in range(0, len(forms), 2)]
     (folder / "printed.txt").write_text("\n".join([*lines, *real_errors(), ""]))
+    (folder / "fetched.txt").write_text(
+        " ".join(["fetched", *map(canaries.get, READABLE_BY["secrets"])]) + "\n"
+    )
     quoted = {"message": " ".join(canaries.values())}
     alert = {"apiVersion": "example.org/v1", "kind": "Alert", "metadata": {"name": "a"}}
     (folder / "alert.json").write_text(json.dumps(alert | {"spec": quoted, "status": quoted}))
@@ -175,6 +220,35 @@ def through_the_api(forge, name):
             )
             lab.save_report(forge.folder / name)
     return {f"page {name}": page, f"report {name}": read_folder(forge.folder / name)}
+
+
+def on_a_terminal(forge, env):
+    ours, theirs = os.openpty()
+    environ = {name: value for name, value in forge.environ.items() if name != "CI"} | env
+    argv = [sys.executable, "-m", "forge", "stack", "status"]
+    with (
+        os.fdopen(ours, "rb", buffering=0) as screen,
+        subprocess.Popen(argv, cwd=forge.folder, env=environ, stdout=theirs),
+    ):
+        os.close(theirs)
+        shown = b""
+        with suppress(OSError):  # Linux reports the end of a terminal's output as EIO
+            while part := screen.read(65536):
+                shown += part
+    return shown.decode()
+
+
+def as_a_guest(forge, kind, canaries):
+    """Return the error of a lab whose account may list only one kind in the cluster."""
+    guest = ForkedForge(forge.folder.parent / kind, {"XDG_STATE_HOME": forge.env["XDG_STATE_HOME"]})
+    guest.folder.mkdir(exist_ok=True)
+    (guest.folder / "forge.yaml").write_text(GUEST)
+    (guest.folder / "printed.txt").write_text(" ".join(["sees", *map(canaries.get, READABLE_BY[kind])]))
+    shutil.copy(forge.folder / ".forge/runtime" / kind, guest.folder / "kubeconfig")
+    try:
+        return guest("up", check=1).stderr
+    finally:
+        guest("down")
 
 
 @pytest.fixture(scope="module", params=["random", "readable"])
@@ -210,6 +284,7 @@ def crossed(request, tmp_path_factory):
         edit("      envFile", "      autoStart: false\n      envFile")
         run("progress", "up", "--verbose")
         edit("      autoStart: false\n", "")
+        edit("  services:\n", f"  services:\n{READER}")
         forge("up")
         run("config", "config", "show", "--resolved")
         export("running")
@@ -220,13 +295,26 @@ def crossed(request, tmp_path_factory):
         run("status as JSON", "status", "--json", check=6)
         run("stack status", "stack", "status", check=6)
         assert all("cannot send" in outputs[name] for name in ("status as JSON", "stack status"))
-        report_condition("True", "")
 
         del forge.env["HOOK"]
+        run("status unset", "status", "--wide", check=6)
+        run("status unset as JSON", "status", "--json", check=6)
+        run("ps unset", "ps")
+        if request.param == "random":
+            shown = [on_a_terminal(forge, env) for env in ({}, {"CI": "true"})]
+            assert [("cannot send" in one, "is withheld" in one) for one in shown] == [
+                (True, False),
+                (False, True),
+            ]
+        run("stack status unset", "stack", "status", check=6)
+        report_condition("True", "")
         export("unset")
         run("plan unset", "plan", "--diff")
         outputs |= through_the_api(forge, "unset-report")
         forge.env["HOOK"] = canaries["input"]
+        if request.param == "random":
+            outputs |= {f"guest with {kind}": as_a_guest(forge, kind, canaries) for kind in READABLE_BY}
+            assert all("sees *** ***" in outputs[f"guest with {kind}"] for kind in READABLE_BY)
 
         edit("exit 0", "exit 1")
         run("command's error", "up", check=None)
@@ -252,7 +340,7 @@ def test_no_secret_reaches_an_output(crossed):
     leaks = {}
     for output, text in outputs.items():
         views = "\n".join(leaking_program.decodings(text))
-        excused = ONLY_IN_CLUSTER if output == "bundle stopped" else ()
+        excused = (*ONLY_IN_CLUSTER, "detail", "part") if output == "bundle stopped" else ()
         leaks[output] = [
             place for place, canary in canaries.items() if canary in views and place not in excused
         ]
@@ -276,10 +364,16 @@ def test_the_errors_of_real_programs_stay_whole(crossed):
     assert {output: lines for output, lines in damaged.items() if lines} == {}
 
 
+def test_a_services_log_stays_while_its_cluster_is_withheld(crossed):
+    _, outputs = crossed
+    for output in ("bundle unset", "page unset-report", "report unset-report"):
+        assert "fetched *** *** *** ***" in outputs[output]
+
+
 def test_what_is_withheld_names_the_variable(crossed):
     _, outputs = crossed
     naming = {output for output, text in outputs.items() if "cannot mask the value that HOOK had" in text}
-    assert naming == {"bundle unset", "plan unset", "page unset-report", "report unset-report"}
+    assert naming == {output for output in outputs if "unset" in output}
 
 
 ROTATED_POD = """

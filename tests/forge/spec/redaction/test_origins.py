@@ -165,3 +165,50 @@ def test_a_value_inside_a_secrets_file_is_masked_without_its_line(file, value):
     known.add_entry("config", file.format(value).encode())
     line = "appendonly slack example.org pg.svc rejects"
     assert known.redactor().text(f"{line} {value}") == f"{line} ***"
+
+
+TOKEN = "Hb52cdYs6KpQe8Vm4"
+
+
+@pytest.mark.parametrize("key", ["HOOK", "orders-db", "app-user"])
+@pytest.mark.parametrize(
+    "value",
+    [
+        TOKEN,
+        f"{TOKEN}\n",
+        f"admin:{TOKEN}",
+        f"https://neo4j-db.example.org/services/T0A1/{TOKEN}",
+        f"neo4j-db:5432:myapp_db:app:{TOKEN}",
+        f"app:{TOKEN}@tcp(neo4j-db:3306)/myapp_db",
+    ],
+)
+def test_the_token_in_a_one_line_secret_is_masked_without_its_host(key, value):
+    known = KnownValues()
+    known.add_entry(key, value.encode())
+    assert (
+        known.redactor().text(f"neo4j-db refused {TOKEN} for myapp_db") == "neo4j-db refused *** for myapp_db"
+    )
+
+
+def test_the_token_in_a_secret_input_is_masked():
+    known = KnownValues()
+    known.add_input("HOOK", f"https://hooks.example.org/T0A1/{TOKEN}", is_marked=True)
+    assert known.redactor().text(f"hooks.example.org: /T0A1/{TOKEN}") == "hooks.example.org: /T0A1/***"
+
+
+@pytest.mark.parametrize(
+    ("value", "line", "masked"),
+    [
+        ("try:\n  start()\npass\n", "password, and pass", "password, and ***"),
+        ("bob\nwalnut\n", r'"bob\nwalnut\n"', r'"bob\n***\n"'),
+        ("one\nlongerword\n", "longerwords", "***s"),
+        ("walnut\n", "walnuts", "***s"),
+        ("False", "Ready: False", "Ready: False"),
+        ("TRUE\n", "Ready: TRUE", "Ready: TRUE"),
+        ("walnut\nTrue\n", "walnut: True", "***: True"),
+    ],
+)
+def test_a_secrets_short_lines_and_booleans_leave_other_words_whole(value, line, masked):
+    known = KnownValues()
+    known.add_entry("file", value.encode())
+    assert known.redactor().text(line) == masked

@@ -51,7 +51,10 @@ class Lab(FakeClusterLab):
         return [
             outcome.is_complete,
             all(row.ok for row in status(self.lab, print, self.request).rows),
-            all(line.readiness.is_ok for line in stacks.status(self.lab, None, None, self.request)),
+            all(
+                line.readiness.is_ok
+                for line in stacks.status(self.lab, None, None, self.request, withholds=False)
+            ),
         ]
 
 
@@ -113,7 +116,11 @@ def test_a_state_that_ends_after_the_run_names_the_remedy_if_a_step_may_be_the_c
     lab.steps(wait(), *later)
     lab.up()
     lab.report("Done")
-    (line,) = (one for one in stacks.status(lab.lab, None, None, lab.request) if not one.readiness.is_ok)
+    (line,) = (
+        one
+        for one in stacks.status(lab.lab, None, None, lab.request, withholds=False)
+        if not one.readiness.is_ok
+    )
     assert ("add a `wait` step for the next one" in line.reason) == bool(later)
 
 
