@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from forge.app import kept_volumes, other_labs
+from forge.app import contested_ports, contested_tags, kept_volumes
 from forge.app import lab as labs
 from forge.app.compose_project import reject_project_variable
 from forge.app.compose_volumes import meant_names, volume_under_second_name
@@ -131,7 +131,7 @@ def _rejection(
         or _missing_tool(prepared)
         or _risk_to_data(prepared, note)
         or kept_volumes.rejection(prepared, policy, takes_over=request.takes_over)
-        or other_labs.taken_tag(prepared)
+        or contested_tags.taken_tag(prepared)
     )
 
 
@@ -307,7 +307,7 @@ def _apply(
     deletions = admit(prepared, _policy(prepared, request, command))
     if rejection := _rejection(prepared, listener.note, request, deletions):
         raise rejection
-    if taken := other_labs.taken_port(prepared):
+    if taken := contested_ports.taken_port(prepared):
         raise taken
     _preflight(prepared, listener.note)
     prepared = with_reserved_subnet(prepared, _plan_again(prepared, request))
@@ -386,7 +386,7 @@ def _prepare_command(
 ) -> PreparedPlan:
     """Plan a command, on volumes of its own if it starts the lab for tests."""
     prepared = _prepare(lab, state, note, request, pull)
-    if retagged := other_labs.images_to_retag(prepared):
+    if retagged := contested_tags.images_to_retag(prepared):
         note(f"another lab uses {', '.join(retagged)}, so this one builds under a tag of its own")
         prepared = _prepare(replace(lab, retagged=retagged), state, lambda _: None, request)
     return volumes_for_tests.with_usual_names(prepared, _plan_again(prepared, request))
