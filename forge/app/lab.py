@@ -162,6 +162,7 @@ class LocatedLab(Frozen):
             choice=ComposeChoice(overrides.compose, on_demand),
             is_for_teardown=self.is_for_teardown,
             recorded_name=overrides.derived.name if overrides.derived else "",
+            runs_under_name=overrides.name is not None and self._has_clusters_under(overrides.name),
         )
         if self.options.compose != NO_FLAGS and not loaded.compose_projects:
             what = f"{as_arguments(overrides.compose)[0]} needs a lab that includes a Compose file"
@@ -174,6 +175,16 @@ class LocatedLab(Frozen):
                 hint = did_you_mean(name, declared) if declared else f"declare it: inputs: [{{name: {name}}}]"
                 raise UsageError("FG0134", f"--set {name}: not in spec.inputs", hint=hint, changed=False)
         return loaded.with_own_tags(overrides.retagged) if overrides.retagged else loaded
+
+    def _has_clusters_under(self, prefix: str) -> bool:
+        with IMPORT_LOCK:
+            from forge.host.clusters.state_files import ClusterDirectory, cluster_names
+
+        for name in cluster_names(self.state_dir):
+            metadata = ClusterDirectory(self.state_dir, name).read_metadata()
+            if metadata is not None and metadata.full_name == f"{prefix}-{name}":
+                return True
+        return False
 
     def compose_environ(self, overrides: Overrides) -> dict[str, str]:
         """Return the variables with which Compose reads the lab's files."""

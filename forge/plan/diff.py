@@ -128,6 +128,8 @@ def _reject_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mappi
     ]
     if not foreign:
         return
+    # `--name` solves the other conflicts but not this one, so its advice comes first.
+    foreign.sort(key=lambda pair: not _is_unprefixed_cluster(wanted[pair[0]]))
     key, live = foreign[0]
     rest = [f"{k}: {_describe_owner(t, owner)}" for k, t in foreign[1:]]
     raise NotOurs(
@@ -140,11 +142,20 @@ def _reject_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mappi
     )
 
 
+def _is_unprefixed_cluster(wanted: Desired) -> bool:
+    return wanted.key.traits.is_cluster and wanted.name == wanted.key.name
+
+
 def _conflict_hint(wanted: Desired, live: Observed, owner: Owner) -> str:
-    if wanted.key.traits.is_cluster and wanted.name == wanted.key.name and live.owner is None:
+    if _is_unprefixed_cluster(wanted) and live.owner is None:
         return (
-            "Forge leaves that cluster alone; set spec.runtime.clusterPrefix or pass `--name NAME` to run "
-            f"beside it, or delete it yourself with `kind delete cluster --name {wanted.name}`"
+            "Forge leaves that cluster alone; use it with `driver: existing`, "
+            f"or delete it yourself with `kind delete cluster --name {wanted.name}`"
+        )
+    if _is_unprefixed_cluster(wanted):
+        return (
+            "take that lab down, with `praxis-forge gc` if `praxis-forge ls` shows it as an orphan; to run "
+            "copies side by side, make spec.runtime.clusterPrefix and the paths of spec.kubeconfigs inputs"
         )
     is_same_name = live.owner is not None and live.owner.environment == owner.environment
     setting = "spec.runtime.clusterPrefix" if wanted.key.traits.is_cluster else "metadata.name"

@@ -36,6 +36,9 @@ from forge.spec.skipped_steps import ignore_skipped_paths
 from forge.spec.source import Document, Source, file_name
 from forge.spec.validate import validate
 
+_NAME = ("metadata", "name")
+_PREFIX = ("spec", "runtime", "clusterPrefix")
+
 
 class Loaded(Frozen):
     """A forge.yaml that was loaded and validated.
@@ -127,7 +130,7 @@ class Loaded(Frozen):
         return {name: value for name, value in self.inputs.items() if name not in public}
 
 
-def load(
+def load(  # noqa: PLR0913 - independent options
     path: Path,
     *,
     environ: Mapping[str, str] | None = None,
@@ -137,11 +140,13 @@ def load(
     choice: ComposeChoice = NO_CHOICE,
     is_for_teardown: bool = False,
     recorded_name: str = "",
+    runs_under_name: bool = False,
 ) -> Loaded:
     """Load and validate the file at *path*.
 
     `environ` supplies inputs (none by default). `files` supplies referenced files (the disk by default).
-    `name` replaces metadata.name and the cluster prefix. `read_compose` reads included Compose files.
+    `name` replaces metadata.name and the cluster prefix. An empty prefix stays, unless `runs_under_name` says
+    that the lab's clusters already have `name` as their prefix. `read_compose` reads included Compose files.
     `recorded_name` is the name that an earlier run gave a Procfile's lab, whose forge.yaml states none.
     Raises ConfigErrors with every problem, including an unreadable file.
     """
@@ -158,6 +163,7 @@ def load(
         choice=choice,
         is_for_teardown=is_for_teardown,
         derived_name=derived,
+        runs_under_name=runs_under_name,
     )
 
 
@@ -172,6 +178,7 @@ def load_bytes(  # noqa: PLR0913 - independent options
     choice: ComposeChoice = NO_CHOICE,
     is_for_teardown: bool = False,
     derived_name: str = "lab",
+    runs_under_name: bool = False,
 ) -> Loaded:
     """Load and validate the content of a forge.yaml, which messages call *file*.
 
@@ -185,8 +192,11 @@ def load_bytes(  # noqa: PLR0913 - independent options
     ignore_skipped_paths(root)
     expand_port_ranges(root)
     _name_after_folder(root, documents, derived_name)
+    prefix = at(root, _PREFIX)
+    has_empty_prefix = isinstance(prefix, ScalarNode) and prefix.value == ""
     if name is not None:
-        _rename(root, name)
+        # A suite has the unprefixed names as constants. Without them, it may reach the user's own cluster.
+        _rename(root, name, with_prefix=runs_under_name or not has_empty_prefix)
     main = documents[""]
     validated = validate(file, main.text, root)
     if retype_rejected(root, (found.path for found in validated.findings)):
@@ -198,6 +208,9 @@ def load_bytes(  # noqa: PLR0913 - independent options
         *(_yaml_problem(fault, source) for fault in faults),
         *(found.at(source) for found in findings),
     ]
+    if has_empty_prefix and runs_under_name:
+        message = f'the empty clusterPrefix applies after `down`: the clusters still have the prefix "{name}"'
+        problems.append(source.warning("FG0125", message, _PREFIX))
     for document in documents.values():
         problems += document.warnings
         inputs |= {variable: value for variable, value in document.variables.items() if value}
@@ -294,12 +307,12 @@ def _name_after_folder(root: Node, documents: Mapping[str, Document], name: str)
         root.keys["metadata"] = spans[0]
 
 
-def _rename(root: Node, name: str) -> None:
+def _rename(root: Node, name: str, *, with_prefix: bool) -> None:
     if isinstance(spec := at(root, ("spec",)), MapNode):
         spec.entries.setdefault("runtime", MapNode(spec.span))
         spec.keys.setdefault("runtime", spec.span)
-    for path, key in ((("metadata",), "name"), (("spec", "runtime"), "clusterPrefix")):
-        if isinstance(parent := at(root, path), MapNode):
+    for *path, key in (_NAME, _PREFIX) if with_prefix else (_NAME,):
+        if isinstance(parent := at(root, tuple(path)), MapNode):
             span = parent.entries.get(key, parent).span
             parent.keys.setdefault(key, span)
             parent.entries[key] = ScalarNode(span, name, plain=False, text=name)

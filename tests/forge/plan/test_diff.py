@@ -293,6 +293,18 @@ def test_a_plan_says_when_a_service_leaves_its_data_behind(is_removed, volume, n
     assert (note in cause, "/data" in cause) == (True, bool(note))
 
 
+@pytest.mark.parametrize(
+    ("owner", "advice"), [(None, "driver: existing"), (Owner("lab", "other"), "kubeconfigs inputs")]
+)
+def test_a_taken_cluster_without_a_prefix_gets_no_advice_to_name_the_lab(owner, advice):
+    hub = Desired(Key("cluster", "hub"), "hub", "f", None)
+    observed = {one.key: replace(live(one), owner=owner) for one in (ROWS, hub)}
+    with pytest.raises(NotOurs) as taken:
+        diff(ME, [ROWS, hub], observed, {})
+    assert advice in taken.value.hint
+    assert "--name NAME" not in taken.value.hint
+
+
 ROWS = Desired(Key("volume", "rows"), "lab_rows", "keep", None)
 
 

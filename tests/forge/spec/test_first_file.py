@@ -109,3 +109,21 @@ def test_init_includes_a_compose_file_and_loading_names_the_missing_tool(tmp_pat
     with pytest.raises(ConfigErrors) as caught:
         find(LabOptions(tmp_path)).load()
     assert "not installed" in caught.value.why
+
+
+@pytest.mark.parametrize(
+    ("written", "runs_under_name", "prefix", "warns"),
+    [
+        pytest.param("shop", False, "copy", False, id="a name replaces a prefix"),
+        pytest.param('""', False, "", False, id="a name leaves an empty prefix"),
+        pytest.param('""', True, "copy", True, id="running clusters keep their names"),
+    ],
+)
+def test_the_prefix_of_a_named_copy(written, runs_under_name, prefix, warns):
+    text = HEAD.replace("runtime: {}", f"runtime: {{clusterPrefix: {written}}}")
+    loaded = load_bytes(text.encode(), name="copy", runs_under_name=runs_under_name)
+    assert (loaded.environment.metadata.name, loaded.environment.spec.runtime.cluster_prefix) == (
+        "copy",
+        prefix,
+    )
+    assert any("after `down`" in warning.message for warning in loaded.warnings) is warns
