@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from forge.frozen import Frozen
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Condition, Desired, Key
 
 
@@ -23,6 +24,23 @@ class Reach(Frozen):
 
 
 WHOLE_REACH = Reach()
+
+
+def without_mount_order(resources: Mapping[Key, Desired], created: Collection[Key]) -> dict[Key, Desired]:
+    """Return the resources, with no *created* KIND cluster waiting for the writers of its mounts.
+
+    Otherwise a command for that cluster alone would also start the cluster of such a step.
+    """
+    result = dict(resources)
+    for key, one in resources.items():
+        if (
+            key in created
+            and isinstance(one.resource, ClusterResource)
+            and one.resource.driver is Driver.KIND
+        ):
+            needs = tuple(need for need in one.needs if need.key.kind in ("network", "image"))
+            result[key] = replace(one, needs=needs)
+    return result
 
 
 def select(resources: Mapping[Key, Desired], named: Collection[Key], reach: Reach) -> dict[Key, Desired]:

@@ -45,10 +45,10 @@ from forge.plan.order import order
 from forge.plan.readiness.lifetimes import is_repeat, with_due_services
 from forge.plan.restarts.planning import JobRepeats
 from forge.plan.schedule import schedule
-from forge.plan.selection import WHOLE_REACH, Reach, select
+from forge.plan.selection import WHOLE_REACH, Reach, select, without_mount_order
 from forge.plan.shutdown import with_images_first
 from forge.plan.teardown import with_teardown_order
-from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, Verb
+from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, RecordPhase, Verb
 from forge.spec.problems import ConfigErrors
 from forge.spec.rules.ports import port_conflicts
 from forge.state.model import State
@@ -297,6 +297,9 @@ def _requested_state(
     if rebuild:
         resources = with_rebuilds(resources)
     resources = _with_faults_ended(resources, state.faults, only)
+    if only:
+        created = [key for key, record in state.resources.items() if record.phase is RecordPhase.CREATED]
+        resources = without_mount_order(resources, set(created))
     running = state.resources.keys() - faulted
     resources, selected = with_routes(resources, only, running)
     return _select(replace(desired_state, resources=resources), selected, reach)

@@ -67,6 +67,14 @@ def with_absolute_mounts(config: Mapping[str, Any], root: str, state_dir: str) -
     return resolved
 
 
+def mount_sources(config: Mapping[str, Any]) -> list[str]:
+    """Return the `hostPath` of each entry of `extraMounts`."""
+    sources = []
+    for node in _entries(config, "nodes"):
+        sources += [mount.get("hostPath") for mount in _entries(node, "extraMounts")]
+    return [source for source in sources if isinstance(source, str)]
+
+
 def mount_targets(config: Mapping[str, Any]) -> list[PurePosixPath]:
     """Return the paths inside the nodes at which `extraMounts` mounts something."""
     targets = []

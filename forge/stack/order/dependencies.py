@@ -5,7 +5,7 @@
     across clusters  a step or service that reads captures.X.k waits for the capturing step; file_order.py
                      adds `after`, and the files that steps pass to each other
     on disk          certificates and secrets precede all stacks; a service waits for the steps that
-                     write into its mounts and for the stacks listed in `after`
+                     write into its mounts and for the stacks listed in `after`; mount_order.py orders clusters
 
 A resource also *follows* the sources of its values: it is re-evaluated when they change.
 """
@@ -26,6 +26,7 @@ from forge.spec.stacks import ForEachStep, Step
 from forge.stack.order.file_order import StepDependencies
 from forge.stack.order.late_certificates import late_keys, with_late_certificates
 from forge.stack.order.load_balancer import may_install_cni, needs_load_balancer
+from forge.stack.order.mount_order import with_mount_order
 from forge.stack.order.service_env import env_sources
 from forge.stack.template import Scope, TemplateFailed, render
 
@@ -83,7 +84,8 @@ def with_dependencies(
             _add_service_edges(service, outputs, desired, steps, edges)
             _add_template_edges(_service_paths(service, spec), producers, desired, edges)
     merged = links.add_to({key: _merge_edges(d, found[key]) for key, d in desired.items()})
-    return with_late_certificates(merged, [key for key, _ in steps])
+    merged = with_late_certificates(merged, [key for key, _ in steps])
+    return with_mount_order(spec, merged, outputs, "" if files is None else str(files.config_dir))
 
 
 def _merge_edges(desired: Desired, edges: _Edges) -> Desired:
