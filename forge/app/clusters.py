@@ -61,6 +61,8 @@ def clusters(lab: LocatedLab, request: RunOptions = DEFAULTS) -> tuple[ClusterSu
 
 def _summary(found: RecordedClusters, key: Key, live: Observed | None) -> ClusterSummary:
     full_name, pool = found.recorded[key].name, ",".join(found.state.allocation.pool_of(key.name))
+    if live is not None and live.owner != found.state.owner:
+        return ClusterSummary(key.name, full_name, None, pool=pool, is_name_taken=True)
     try:
         access = found.adapters.clusters.access(key.name)
     except ForgeError:

@@ -19,6 +19,8 @@ def clusters_lines(lines: Sequence[ClusterSummary], style: Style) -> tuple[str, 
 
 
 def _detail(line: ClusterSummary) -> str:
+    if line.is_name_taken:
+        return f"the kind cluster {line.full_name} is no longer this lab's, so Forge leaves it alone"
     return detail_text(line.live.detail) if line.live else ""
 
 

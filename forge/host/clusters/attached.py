@@ -30,7 +30,7 @@ def connect(state_dir: Path, engine: Engine, attachment: Attachment) -> bool:
     have deleted the cluster and created it again, so new nodes get new credentials.
     """
     name = attachment.name
-    present = nodes.find(engine, name).get(name, ())
+    present = nodes.named(engine, name)
     server = nodes.server(present)
     if server is None:
         return False

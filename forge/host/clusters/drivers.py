@@ -7,7 +7,7 @@ after the driver was changed in that file.
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import closing
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, assert_never
 from urllib.parse import urlsplit
@@ -206,8 +206,7 @@ class ClusterDrivers:
             thaw.wait(api, name, since, probe.is_pending, progress, cancel)
 
     def _kind_nodes(self, name: str) -> tuple[Node, ...]:
-        full_name = self._by_name(name).full_name
-        return nodes.find(self._engine, full_name).get(full_name, ())
+        return nodes.created_in(self._engine, ClusterDirectory(self._state_dir, name))
 
     def remove(self, observed: Observed, full_name: str, cancel: Cancel) -> None:  # noqa: ARG002 - it takes seconds at most
         target = self._target(observed.key, full_name, self._default)
@@ -269,37 +268,39 @@ class ClusterDrivers:
             return error.why or error.what
         return ""
 
-    def _node_access(self, name: str) -> tuple[Engine, str]:
-        """Return the container engine that runs a cluster's nodes, and the cluster's name in kind.
+    def _node_access(self, name: str) -> nodes.ClusterNodes:
+        """Return the way to find a cluster's node containers.
 
         For an existing cluster, first verify that its nodes are containers of that engine. Raises
         OperationFailed FG0788 if they are not.
         """
         target = self._by_name(name)
         if target.driver is not Driver.EXISTING:
-            return self._engine, target.full_name
+            return nodes.ClusterNodes(self._engine, target.full_name, partial(self._kind_nodes, name))
         try:
             with closing(open_kube(self.access(name))) as kube, engine_errors("cannot inspect the nodes"):
-                return foreign.prove_nodes(kube.find("nodes", None), lambda kind: Engine(kind, self._socket))
+                listed = kube.find("nodes", None)
+                engine, full_name = foreign.prove_nodes(listed, lambda kind: Engine(kind, self._socket))
         except foreign.NodesOutOfReach as reason:
             what = f"cannot reach the nodes of cluster {name}"
             raise OperationFailed("FG0788", what, why=str(reason), changed=False) from None
+        return nodes.ClusterNodes(engine, full_name, partial(nodes.named, engine, full_name))
 
     def pod_network(self, name: str) -> KindPodNetwork:
-        return KindPodNetwork(*self._node_access(name))
+        return KindPodNetwork(self._node_access(name))
 
     def node_control(self, name: str) -> KindNodeControl:
         target = self._by_name(name)
         own_folder = None if target.driver is Driver.EXISTING else target.folder
-        return KindNodeControl(*self._node_access(name), own_folder)
+        return KindNodeControl(self._node_access(name), own_folder)
 
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
         with engine_errors(f"cannot pause pods in cluster {name}"):
-            pod_faults.pause(*self._node_access(name), pods)
+            pod_faults.pause(self._node_access(name), pods)
 
     def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
         with engine_errors(f"cannot kill pods in cluster {name}"):
-            pod_faults.kill(*self._node_access(name), pods)
+            pod_faults.kill(self._node_access(name), pods)
 
     def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> bool:
         target = self._by_name(name)
@@ -310,7 +311,7 @@ class ClusterDrivers:
             embedded_faults.suspend_pods(self._state_dir, name, pods, suspended=suspended)
             return True
         with engine_errors(f"cannot signal pods in cluster {name}"):
-            return pod_faults.suspend(*self._node_access(name), pods, suspended=suspended)
+            return pod_faults.suspend(self._node_access(name), pods, suspended=suspended)
 
     def partition_has_met_traffic(self, name: str, since: float) -> bool:
         target = self._by_name(name)
@@ -320,7 +321,7 @@ class ClusterDrivers:
 
             return embedded_faults.partition_has_met_traffic(self._state_dir, since)
         with engine_errors(f"cannot read the partition of cluster {name}"):
-            return partition.has_dropped_packets(self._engine, target.full_name)
+            return partition.has_dropped_packets(self._engine, self._kind_nodes(name))
 
     def set_partitioned(self, name: str, *, partitioned: bool) -> None:
         target = self._by_name(name)
@@ -332,19 +333,22 @@ class ClusterDrivers:
                 embedded_faults.set_partitioned(self._state_dir, name, partitioned=partitioned)
             return
         with engine_errors(f"cannot change the partition of cluster {name}"):
-            partition.set_partitioned(self._engine, target.full_name, partitioned=partitioned)
+            present = self._kind_nodes(name)
+            if partitioned and not present:
+                raise targets.nodes_missing(name)
+            partition.set_partitioned(self._engine, target.full_name, present, partitioned=partitioned)
 
     def set_routes(self, name: str, wanted: RoutesResource | None) -> None:
         with engine_errors(f"cannot change the routes of cluster {name}"):
-            routes.set_routes(self._engine, self._full_names(name, wanted), name, wanted)
+            routes.set_routes(self._engine, self._members(name, wanted), name, wanted)
 
     def route_drift(self, wanted: RoutesResource) -> str:
         with engine_errors(f"cannot read the routes of cluster {wanted.own.name}"):
-            return routes.find_drift(self._engine, self._full_names(wanted.own.name, wanted), wanted)
+            return routes.find_drift(self._engine, self._members(wanted.own.name, wanted), wanted)
 
-    def _full_names(self, name: str, wanted: RoutesResource | None) -> dict[str, str]:
+    def _members(self, name: str, wanted: RoutesResource | None) -> dict[str, tuple[Node, ...]]:
         peers = [peer.name for peer in wanted.peers] if wanted else []
-        return {one: self._by_name(one).full_name for one in (name, *peers)}
+        return {one: self._kind_nodes(one) for one in (name, *peers)}
 
     def addresses(self, name: str) -> ClusterAddresses | None:
         try:
@@ -355,8 +359,7 @@ class ClusterDrivers:
         if target.driver is not Driver.KIND:
             return ClusterAddresses(server, urlsplit(server).hostname or "", _node_addresses(access), ca)
         with engine_errors(f"cannot inspect cluster {name}"):
-            present = nodes.find(self._engine, target.full_name).get(target.full_name, ())
-            found = tuple(nodes.addresses(self._engine, present).values())
+            found = tuple(nodes.addresses(self._engine, self._kind_nodes(name)).values())
         return ClusterAddresses(server, found[0], found, ca) if found else None
 
     def _by_name(self, name: str) -> ClusterTarget:

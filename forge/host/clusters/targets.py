@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from forge.errors import NotOurs
+from forge.errors import NotOurs, OperationFailed
 from forge.frozen import Frozen
 from forge.host.clusters import state_files
 from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
@@ -122,6 +122,16 @@ def not_ours(what: str, name: str, why: str, hint: str) -> NotOurs:
         f"{what}: cluster {name!r} does not belong to this environment",
         why=why,
         hint=hint,
+        changed=False,
+    )
+
+
+def nodes_missing(name: str) -> OperationFailed:
+    return OperationFailed(
+        "FG0706",
+        f"cluster {name!r} is gone",
+        why="the engine has none of the nodes that this lab created for it",
+        hint="run `praxis-forge up` to recreate it",
         changed=False,
     )
 

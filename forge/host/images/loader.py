@@ -25,6 +25,8 @@ from forge.errors import ForgeError, Interrupted, OperationFailed
 from forge.host import command
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.nodes import Node
+from forge.host.clusters.state_files import ClusterDirectory
+from forge.host.clusters.targets import nodes_missing
 from forge.host.engine import Engine, EngineError
 from forge.host.images import image_files, image_list, kind_nodes, mirrors, node_image
 from forge.host.images.append import AppendedImage
@@ -57,6 +59,7 @@ def open_images(runtime: str, state_dir: Path, socket: str | None = None) -> Ima
 
 class EngineImages:
     def __init__(self, state_dir: Path, engine: Engine) -> None:
+        self._state_dir = state_dir
         self._cache = state_dir / "cache"
         self._engine = engine
         self._records = ImageRecords(self._cache)
@@ -74,7 +77,6 @@ class EngineImages:
         self._node_locks: dict[str, threading.Lock] = {}
         # A plan observes all clusters at once, and each would ask the engine the same questions.
         self._image_ids = SharedCalls(engine.image_ids)
-        self._all_nodes = SharedCalls(partial(nodes.find, engine))
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
         image_id = self._builder.build(wanted, owner, progress, cancel)
@@ -104,7 +106,7 @@ class EngineImages:
         if cluster.driver is not Driver.KIND or not references:
             return {}
         with meanwhile(lambda: self._image_ids(tuple(references))) as in_engine:
-            running = [node for node in _with_images(self._all_nodes(), (cluster,)) if node.running]
+            running = [node for node in self._nodes((cluster,)) if node.running]
             listings = _on_each(running, lambda node: kind_nodes.list_images(self._engine, node)).values()
         current = {}
         for reference in references:
@@ -160,6 +162,8 @@ class EngineImages:
         stores = self._after_layer.pop(place, None)
         if stores is None or appended is None:
             stores = _on_each(self._nodes(clusters), lambda node: kind_nodes.inspect(engine, node))
+        if not stores:
+            raise nodes_missing(", ".join(cluster.name for cluster in clusters))
         listings = {node: store.images for node, store in stores.items()}
         for label in {node.cached_images for node in stores}:
             self._records.add_label(label)
@@ -309,7 +313,11 @@ class EngineImages:
         return image_id is None or node_id in (image_id, self._records.node_id(image_id))
 
     def _nodes(self, clusters: Sequence[ClusterResource]) -> list[Node]:
-        return _with_images(nodes.find(self._engine), clusters)
+        """Return the node containers of the lab's KIND clusters, without kind's load balancers."""
+        found: list[Node] = []
+        for cluster in clusters:
+            found += nodes.created_in(self._engine, ClusterDirectory(self._state_dir, cluster.name))
+        return [node for node in found if node.role != "external-load-balancer"]
 
     @contextmanager
     def _exclusive(self, reference: str, cancel: Cancel) -> Iterator[None]:
@@ -375,16 +383,6 @@ class EngineImages:
         Docker's containerd store uses manifest digests as ids, and Podman may convert an image on save.
         """
         return self._engine.is_podman or "io.containerd.snapshotter" in self._engine.info("{{.DriverStatus}}")
-
-
-def _with_images(by_cluster: Mapping[str, Sequence[Node]], clusters: Sequence[ClusterResource]) -> list[Node]:
-    """Return the node containers of the given KIND clusters, without kind's load balancers."""
-    found = []
-    for cluster in clusters:
-        for node in by_cluster.get(cluster.full_name, ()):
-            if node.role != "external-load-balancer":
-                found.append(node)
-    return found
 
 
 def _on_each[T](targets: Sequence[Node], action: Callable[[Node], T]) -> dict[Node, T]:

@@ -5,7 +5,10 @@ from forge.plan.values import Observed
 
 
 class ClusterSummary(Frozen):
-    """A cluster's live state, connection details (empty if unavailable) and load-balancer pool."""
+    """A cluster's live state, connection details (empty if unavailable) and load-balancer pool.
+
+    `is_name_taken` says that the lab's cluster is gone, and that someone else's now has its name.
+    """
 
     name: str
     full_name: str
@@ -14,3 +17,4 @@ class ClusterSummary(Frozen):
     server: str = ""
     kubeconfig: str = ""
     pool: str = ""
+    is_name_taken: bool = False

@@ -5,7 +5,8 @@
     across clusters  a step or service that reads captures.X.k waits for the capturing step; file_order.py
                      adds `after`, and the files that steps pass to each other
     on disk          certificates and secrets precede all stacks; a service waits for the steps that
-                     write into its mounts and for the stacks listed in `after`; mount_order.py orders clusters
+                     write into its mounts and for the stacks listed in `after`; for clusters, see
+                     mount_order.py
 
 A resource also *follows* the sources of its values: it is re-evaluated when they change.
 """

@@ -136,7 +136,7 @@ class KindClusters:
         The next `up` or `down` removes only such nodes.
         """
         try:
-            present = nodes.find(self._engine, wanted.full_name).get(wanted.full_name, ())
+            present = nodes.named(self._engine, wanted.full_name)
             if not present:
                 return False
             return self._observe_one(owner, self._recorded_target(key, wanted), present).owner == owner
@@ -166,7 +166,7 @@ class KindClusters:
         Raises NotOurs if a cluster of that name belongs to someone else.
         """
         target = self._recorded_target(key, wanted)
-        present = nodes.find(self._engine, wanted.full_name).get(wanted.full_name, ())
+        present = nodes.named(self._engine, wanted.full_name)
         if present:
             observation = self._observe_one(owner, target, present)
             if observation.owner != owner:
@@ -220,7 +220,7 @@ class KindClusters:
         if kind_cli.node_count(wanted) > 1:
             control_planes.open_to_pods(api, wanted.name)
         identity = _write_marker(api, metadata)
-        made = nodes.find(self._engine, wanted.full_name).get(wanted.full_name, ())
+        made = nodes.named(self._engine, wanted.full_name)
         if warning := inotify.warning_for_other_machine(self._engine, made[0]):
             progress(WarningNote(warning))
         NodeBoot.inspect(self._engine, made).record(folder)
@@ -231,9 +231,9 @@ class KindClusters:
     def start(
         self, target: ClusterTarget, wanted: ClusterResource, progress: Progress, cancel: Cancel
     ) -> None:
-        present = nodes.find(self._engine, target.full_name).get(target.full_name, ())
+        present = nodes.named(self._engine, target.full_name)
         if not present:
-            raise _nodes_missing(target)
+            raise targets.nodes_missing(target.key.name)
         count = kind_cli.node_count(wanted) if kind_cli.has_default_cni(wanted) else 0
         before = NodeBoot.inspect(self._engine, present)
         if not all(node.running for node in present):
@@ -270,7 +270,7 @@ class KindClusters:
         A missing or invalid file is read again from a control-plane node, and the server's address is set to
         the port that is published now. The API server's address in the cluster's metadata is updated too.
         """
-        now = nodes.find(self._engine, target.full_name).get(target.full_name, ())
+        now = nodes.named(self._engine, target.full_name)
         try:
             kept = config = kubeconfig.read(target.folder.kubeconfig)
         except kubeconfig.InvalidKubeconfig:
@@ -295,14 +295,14 @@ class KindClusters:
             ) from error
 
     def stop(self, target: ClusterTarget) -> None:
-        present = nodes.find(self._engine, target.full_name).get(target.full_name, ())
+        present = nodes.named(self._engine, target.full_name)
         self._check_owner(
             target, present, target.metadata.owner if target.metadata else None, "cannot stop the cluster"
         )
         power.stop(self._engine, present, target.folder)
 
     def remove(self, target: ClusterTarget, owner: Owner | None) -> None:
-        present = nodes.find(self._engine, target.full_name).get(target.full_name, ())
+        present = nodes.named(self._engine, target.full_name)
         self._check_owner(target, present, owner, "cannot remove the cluster")
         self._remove_nodes(target, present)
         target.folder.remove()
@@ -349,14 +349,4 @@ def _not_ours(what: str, full_name: str, owner: Owner | None) -> ForgeError:
         f"kind has a cluster of that name, and it belongs to {targets.describe_owner(owner)}",
         "choose another spec.runtime.clusterPrefix, or remove it yourself: "
         f"kind delete cluster --name {full_name}",
-    )
-
-
-def _nodes_missing(target: ClusterTarget) -> OperationFailed:
-    return OperationFailed(
-        "FG0706",
-        f"cluster {target.key.name!r} is gone",
-        why=f"the engine has no node of {target.full_name!r}",
-        hint="run `praxis-forge up` to recreate it",
-        changed=False,
     )

@@ -42,7 +42,7 @@ def prove_nodes(listed: Sequence[Object], open_engine: Callable[[str], Engine]) 
         raise NodesOutOfReach("its nodes are not those of one kind cluster")
     ((runtime, cluster),) = places
     engine = open_engine(runtime)
-    containers = {node.name: node for node in nodes.find(engine, cluster).get(cluster, ())}
+    containers = {node.name: node for node in nodes.named(engine, cluster)}
 
     def is_that_container(name: str) -> bool | None:
         """Return None if the node cannot be checked."""

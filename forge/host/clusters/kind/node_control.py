@@ -5,7 +5,6 @@ from forge.host.clusters.kind.boot import NodeBoot
 from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.kind.paused import require_none_paused
 from forge.host.clusters.state_files import ClusterDirectory
-from forge.host.engine import Engine
 from forge.host.engine.errors import engine_errors
 from forge.plan.faults.records import ContainerRun, FaultMode
 from forge.plan.interfaces.node_control import NodeContainer
@@ -15,13 +14,12 @@ class KindNodeControl:
     """The `NodeControl` of a kind cluster.
 
     Args:
-        cluster: The cluster's name in kind.
         own_folder: The cluster's folder, if Forge created the cluster. Without it, the containers are the
             user's, so their restart policy and their networks are left as they are.
     """
 
-    def __init__(self, engine: Engine, cluster: str, own_folder: ClusterDirectory | None) -> None:
-        self._engine = engine
+    def __init__(self, cluster: nodes.ClusterNodes, own_folder: ClusterDirectory | None) -> None:
+        self._engine = cluster.engine
         self._cluster = cluster
         self._own_folder = own_folder
 
@@ -82,8 +80,8 @@ class KindNodeControl:
         return [node for node in self._nodes() if node.name == name]
 
     def _nodes(self) -> tuple[Node, ...]:
-        with engine_errors(f"cannot list the nodes of cluster {self._cluster}"):
-            return nodes.find(self._engine, self._cluster).get(self._cluster, ())
+        with engine_errors(f"cannot list the nodes of cluster {self._cluster.name}"):
+            return self._cluster.find()
 
 
 def _run_of(node: Node) -> ContainerRun:

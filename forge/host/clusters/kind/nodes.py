@@ -5,11 +5,12 @@ kind cannot add Forge's labels to its containers, so ownership comes from the la
 
 import time
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import field
 
 from forge.frozen import Frozen
+from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.engine import Engine, EngineError, containers, labels
 from forge.host.engine.models import ContainerInfo
 from forge.plan.values import Owner
@@ -49,6 +50,14 @@ class Node(Frozen):
         return self.state == "running"
 
 
+class ClusterNodes(Frozen):
+    """The nodes on which Forge may inject faults into one cluster, with the cluster's name in kind."""
+
+    engine: Engine
+    name: str
+    find: Callable[[], tuple[Node, ...]]
+
+
 def find(engine: Engine, cluster: str | None = None) -> dict[str, tuple[Node, ...]]:
     """Return the node containers of one or all KIND clusters, by the cluster's name in kind.
 
@@ -60,6 +69,24 @@ def find(engine: Engine, cluster: str | None = None) -> dict[str, tuple[Node, ..
         node = _node(container)
         found.setdefault(node.cluster, []).append(node)
     return {name: tuple(sorted(nodes, key=_start_order)) for name, nodes in found.items()}
+
+
+def named(engine: Engine, cluster: str) -> tuple[Node, ...]:
+    """Return the nodes of the KIND cluster of this name, whoever owns it."""
+    return find(engine, cluster).get(cluster, ())
+
+
+def created_in(engine: Engine, folder: ClusterDirectory) -> tuple[Node, ...]:
+    """Return the nodes of the cluster that Forge has created with this folder of the state directory.
+
+    The result is empty if someone has deleted that cluster, also if they have created another of its name.
+    """
+    metadata = folder.read_metadata()
+    present = named(engine, metadata.full_name) if metadata else ()
+    if metadata is None or not present:
+        return ()
+    networks = owners(engine)
+    return tuple(node for node in present if owner_of([node], networks) == metadata.owner)
 
 
 def _start_order(node: Node) -> tuple[int, str]:
@@ -188,7 +215,7 @@ def remove_all(engine: Engine, cluster: str, within_s: float = 10.0) -> None:
     """
     until, quiet = time.monotonic() + within_s, 0.0
     while quiet < _QUIET_S and time.monotonic() < until:
-        nodes = find(engine, cluster).get(cluster, ())
+        nodes = named(engine, cluster)
         with suppress(EngineError):  # still being created; the next pass removes it
             remove(engine, nodes)
         quiet = 0.0 if nodes else quiet + 0.1

@@ -7,6 +7,7 @@ FORGE-PEERS.
 """
 
 import re
+from collections.abc import Sequence
 from itertools import product
 
 from forge.errors import OperationFailed
@@ -58,20 +59,21 @@ done
 _HAS_DROPPED = re.compile(r"^\s*[1-9]\d*\s+\d+\s+DROP\b", re.MULTILINE)
 
 
-def has_dropped_packets(engine: Engine, cluster: str) -> bool:
+def has_dropped_packets(engine: Engine, present: Sequence[nodes.Node]) -> bool:
     """Return whether the current partition's firewall rules have dropped a packet on any node."""
-    for node in nodes.find(engine, cluster).get(cluster, ()):
+    for node in present:
         if node.running and _HAS_DROPPED.search(engine.exec(node.id, ("sh", "-c", _COUNTERS)).out):
             return True
     return False
 
 
-def set_partitioned(engine: Engine, cluster: str, *, partitioned: bool) -> None:
+def set_partitioned(
+    engine: Engine, cluster: str, present: Sequence[nodes.Node], *, partitioned: bool
+) -> None:
     """Partition or reconnect a cluster, with firewall rules on each of its running nodes.
 
     Raises OperationFailed FG0789, or FG0796 if a paused node may still have the rules.
     """
-    present = nodes.find(engine, cluster).get(cluster, ())
     if not partitioned:
         require_none_paused(engine, present, f"cannot reconnect cluster {cluster}")
     running = [node for node in present if node.running]

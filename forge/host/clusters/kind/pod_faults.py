@@ -45,36 +45,37 @@ _SCRIPTS = {
 }
 
 
-def pause(engine: Engine, cluster: str, pods: Mapping[str, str]) -> None:
+def pause(cluster: nodes.ClusterNodes, pods: Mapping[str, str]) -> None:
     """Freeze the containers of *pods* (pod uid -> node name). Raises OperationFailed FG0788."""
-    _run_on_nodes(engine, cluster, pods, "pause")
+    _run_on_nodes(cluster, pods, "pause")
 
 
-def kill(engine: Engine, cluster: str, pods: Mapping[str, str]) -> None:
+def kill(cluster: nodes.ClusterNodes, pods: Mapping[str, str]) -> None:
     """Send SIGKILL to the containers of *pods* and wait until they exit. Raises OperationFailed FG0788."""
-    _run_on_nodes(engine, cluster, pods, "kill")
+    _run_on_nodes(cluster, pods, "kill")
 
 
-def suspend(engine: Engine, cluster: str, pods: Mapping[str, str], *, suspended: bool) -> bool:
+def suspend(cluster: nodes.ClusterNodes, pods: Mapping[str, str], *, suspended: bool) -> bool:
     """Send SIGSTOP or SIGCONT to every process of *pods*. Raises OperationFailed FG0788.
 
     Return False if a pod's node has stopped or was deleted.
     """
-    return _run_on_nodes(engine, cluster, pods, "suspend" if suspended else "resume")
+    return _run_on_nodes(cluster, pods, "suspend" if suspended else "resume")
 
 
-def _run_on_nodes(engine: Engine, cluster: str, pods: Mapping[str, str], action: str) -> bool:
+def _run_on_nodes(cluster: nodes.ClusterNodes, pods: Mapping[str, str], action: str) -> bool:
     """Run an action on the pods' nodes, and return whether all of these nodes run."""
-    present = nodes.find(engine, cluster).get(cluster, ())
+    engine = cluster.engine
+    present = cluster.find()
     unknown = set(filter(None, pods.values())) - {node.name for node in present}
     if unknown and action != "resume":  # the processes of a deleted node need no SIGCONT
         why = f"the engine has no container for the node {min(unknown)}"
-        raise OperationFailed("FG0788", f"cannot {action} pod containers in cluster {cluster}", why=why)
+        raise OperationFailed("FG0788", f"cannot {action} pod containers in cluster {cluster.name}", why=why)
     running = [node for node in present if node.running]
     uids = {node: [uid for uid, name in pods.items() if name == node.name] for node in running}
     all_at_once(lambda node: _run(engine, node, uids[node], action), [node for node in running if uids[node]])
     needed = [node for node in present if node.name in pods.values()]
-    require_none_paused(engine, needed, f"cannot {action} pod containers in cluster {cluster}")
+    require_none_paused(engine, needed, f"cannot {action} pod containers in cluster {cluster.name}")
     return not unknown and all(node.running for node in needed)
 
 

@@ -12,7 +12,7 @@ from forge.errors import OperationFailed
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.paused import require_none_paused
 from forge.host.clusters.kind.pod_sockets import ClusterSockets, NodeSockets
-from forge.host.engine import Engine, EngineError
+from forge.host.engine import EngineError
 from forge.host.links.resets import Resets
 from forge.plan.faults import pod_refusal
 from forge.plan.faults.pod_calls import Endpoint
@@ -44,9 +44,9 @@ class KindPodNetwork:
     It also counts the packets that those rules have dropped.
     """
 
-    def __init__(self, engine: Engine, cluster: str) -> None:
-        self._engine = engine
-        present = nodes.find(engine, cluster).get(cluster, ())
+    def __init__(self, cluster: nodes.ClusterNodes) -> None:
+        self._engine = cluster.engine
+        present = cluster.find()
         self._present = present
         self._nodes = {
             node.name: node for node in present if node.running and node.role != "external-load-balancer"

@@ -45,23 +45,25 @@ class _NodeRoutes(Frozen):
     rules: Sequence[str]
 
 
-def set_routes(engine: Engine, names: Mapping[str, str], cluster: str, wanted: RoutesResource | None) -> None:
+def set_routes(
+    engine: Engine, members: Mapping[str, Sequence[Node]], cluster: str, wanted: RoutesResource | None
+) -> None:
     """Set a cluster's flat-network routes and firewall rules on its running nodes.
 
-    If *wanted* is None, they are removed. *names* maps each cluster to its name in kind.
+    If *wanted* is None, they are removed. *members* has the nodes of each cluster.
     """
-    for node, target in _targets(engine, names, cluster, wanted).items():
+    for node, target in _targets(engine, members, cluster, wanted).items():
         found = _read(engine, node)
         if found != target:
             _run(engine, node, _script(found, target))
 
 
-def find_drift(engine: Engine, names: Mapping[str, str], wanted: RoutesResource) -> str:
+def find_drift(engine: Engine, members: Mapping[str, Sequence[Node]], wanted: RoutesResource) -> str:
     """Describe the first flat-network route or firewall rule on a running node that is not as wanted.
 
     Returns an empty string if all of them match.
     """
-    for node, target in _targets(engine, names, wanted.own.name, wanted).items():
+    for node, target in _targets(engine, members, wanted.own.name, wanted).items():
         found = _read(engine, node)
         for peer in wanted.peers:
             for cidr in (peer.pods, peer.services):
@@ -75,10 +77,8 @@ def find_drift(engine: Engine, names: Mapping[str, str], wanted: RoutesResource)
 
 
 def _targets(
-    engine: Engine, names: Mapping[str, str], cluster: str, wanted: RoutesResource | None
+    engine: Engine, members: Mapping[str, Sequence[Node]], cluster: str, wanted: RoutesResource | None
 ) -> dict[Node, _NodeRoutes]:
-    every = nodes.find(engine)
-    members = {name: every.get(full_name, ()) for name, full_name in names.items()}
     addresses = nodes.addresses(engine, [node for found in members.values() for node in found])
     own = [node for node in members[cluster] if node in addresses]
     if wanted is None or not wanted.peers:
