@@ -94,20 +94,13 @@ def kubeconfig(
 
 
 def _document(found: RecordedClusters, names: Sequence[str], *, network: bool) -> KubeconfigDocument:
-    documents = []
-    taken: set[str] = set()
+    contexts = {}
     for name in _select(found, names):
         access = found.adapters.clusters.access(name)
         config = private_kubeconfig.read(access.kubeconfig, access.context)
-        # Two existing clusters can have the same context name, as the kubeconfigs of k3s or kubeadm do.
-        # kubectl refuses a file in which a name is repeated.
-        while config.context in taken:
-            config = config.with_name(f"{config.context}-{name}")
-        taken.add(config.context)
-        documents.append(
-            json.loads((config.with_server(access.network_server) if network else config).text())
-        )
-    return combine_kubeconfigs(documents)
+        contexts[name] = config.with_server(access.network_server) if network else config
+    distinct = private_kubeconfig.with_distinct_names(contexts)
+    return combine_kubeconfigs([json.loads(config.text()) for config in distinct.values()])
 
 
 def _select(found: RecordedClusters, names: Sequence[str]) -> tuple[str, ...]:

@@ -22,6 +22,7 @@ from forge.app.compose_project import (
 )
 from forge.app.journal import Journal
 from forge.app.kept_volumes import secret_digests
+from forge.app.kubeconfig_files import KubeconfigFiles
 from forge.app.lab import DIRECTORY, NAMED_LABS, LocatedLab, now
 from forge.app.live_services import services_to_remove
 from forge.app.migration import add_undo_folders
@@ -215,6 +216,7 @@ def delete_cluster(
         # remove.
         if plan.is_empty:
             journal.remove_record(Key("cluster", name))
+        KubeconfigFiles(lab, journal.state.owner, factories.adapters(plan.runtime), listener.note).refresh()
         return plan, outcome
 
 
@@ -441,6 +443,11 @@ def _run(
         journal.end_operation("failed")
         return replace(outcome, skipped=dict.fromkeys(left, "it reappeared while `down` ran"))
     unmerge(lab, state.owner, how.listener.note)
+    try:
+        KubeconfigFiles(lab, state.owner, factories.adapters(state.runtime), how.listener.note).remove_all()
+    except ForgeError:
+        journal.end_operation("failed")
+        raise
     # The record comes first. If a kill followed the deletion of the state, nothing would know the kept data.
     names = [change.key.name for change in plan.kept if change.key.kind == "secret"]
     remember_kept(

@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from forge.app import kubeconfig_files
 from forge.errors import ForgeError
 from forge.host import leftovers
 from forge.host.engine import Engine
@@ -84,8 +85,8 @@ def remove_orphans(
     A lab is an orphan if its state directory is gone or belongs to another lab, unless it is known to have
     moved. Returns each orphan with the names of its resources, which *dry_run* only lists.
 
-    Unregistered labs are skipped, because their directory is unknown. Embedded labs leave nothing behind: the
-    supervisor exits when its directory is deleted.
+    Unregistered labs are skipped, because their directory is unknown. Embedded labs leave no process behind:
+    the supervisor exits when its directory is deleted.
     """
     results = []
     for line in environments(note):
@@ -95,9 +96,10 @@ def remove_orphans(
             continue
         engine = Engine(line.runtime)
         names = leftovers.names(engine, line.owner) if line.on_engine else ()
+        if names and not dry_run:
+            leftovers.remove(engine, line.owner)
+        links = kubeconfig_files.remove_abandoned(line.owner.environment_id, dry_run=dry_run)
         if not dry_run:
-            if names:
-                leftovers.remove(engine, line.owner)
             registry.unregister(line.owner.environment_id)
-        results.append((line, names))
+        results.append((line, (*names, *(f"kubeconfig {path}" for path in links))))
     return tuple(results)

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from forge.app import contested_ports, contested_tags, kept_volumes
+from forge.app import contested_ports, contested_tags, kept_volumes, kubeconfig_files
 from forge.app import lab as labs
 from forge.app.compose_project import reject_project_variable
 from forge.app.compose_volumes import meant_names, volume_under_second_name
@@ -67,6 +67,9 @@ def plan(
     missing = _rejection(prepared, note, request, policy)
     if missing is not None:
         note(WarningNote(f"{missing.what}: {missing.why}; `up` will refuse to start"))
+    elif not prepared.partial:
+        for path in kubeconfig_files.missing(lab, prepared.desired_state.spec.spec):
+            note(f"`up` will link the kubeconfig {path}")
     if refused := policy.refused_changes(prepared.plan):
         keys = ", ".join(str(change.key) for change in refused)
         note(WarningNote(f"this deletes data of {keys}, so it needs `{policy.up_command} {FLAG}`"))
@@ -132,6 +135,11 @@ def _rejection(
         or _risk_to_data(prepared, note)
         or kept_volumes.rejection(prepared, policy, takes_over=request.takes_over)
         or contested_tags.taken_tag(prepared)
+        or (
+            None
+            if prepared.partial
+            else kubeconfig_files.rejection(prepared.lab, prepared.desired_state.spec.spec)
+        )
     )
 
 

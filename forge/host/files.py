@@ -14,6 +14,7 @@ from forge import atomic
 from forge.errors import OperationFailed
 from forge.host.digest_cache import DigestCache
 from forge.plan.build_context.ignore import DockerIgnore
+from forge.plan.clusters.kubeconfig_links import is_link_target
 from forge.plan.interfaces.files import EXECUTABLE, FileTooLarge
 from forge.plan.restarts.editor_files import is_editor_file
 from forge.spec.files import resolve
@@ -143,7 +144,9 @@ class LabFiles:
             elif is_editor_file(entry.name) or ignored.excludes(name):
                 return
             elif entry.is_symlink():
-                yield name, f"link {Path(entry).readlink()}"
+                # A link of spec.kubeconfigs comes and goes with a lab, and would outdate the image each time.
+                if not is_link_target(target := Path(entry).readlink()):
+                    yield name, f"link {target}"
             elif entry.is_file():
                 file = Path(entry)
                 self._on_read(file)

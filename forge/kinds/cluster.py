@@ -61,11 +61,20 @@ def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> Clus
                 network=f"{spec.metadata.name}-net" if context.allocation.subnet is not None else None,
                 pool=pool,
                 loads=tuple(image.name for image in spec.spec.images if image.is_loaded_into(cluster.name)),
+                chosen_context=cluster.context,
             )
         case Driver.EMBEDDED:
             images = {image.name: image.process for image in spec.spec.images if image.process is not None}
             block = context.allocation.blocks.get(cluster.name)
-            return ClusterResource(cluster.name, full_name, driver, block=block, pool=pool, images=images)
+            return ClusterResource(
+                cluster.name,
+                full_name,
+                driver,
+                block=block,
+                pool=pool,
+                images=images,
+                chosen_context=cluster.context,
+            )
         case Driver.EXISTING:
             resource = ClusterResource(cluster.name, full_name, driver, context=cluster.context)
             if cluster.kubeconfig is None or context.files is None:

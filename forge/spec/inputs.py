@@ -56,7 +56,7 @@ def substitute_inputs(root: Node, environ: Mapping[str, str]) -> tuple[dict[str,
     findings: list[SchemaViolation] = []
     for path, node in _texts(root).values():
         names = _names(str(node.value))
-        wrong = list(_errors(names, declared, path, is_public=_is_public(path)))
+        wrong = list(_errors(names, declared, path, is_public=_is_public(root, path)))
         findings += wrong
         if not wrong:
             used |= {name: declared[name].value or "" for name in names}
@@ -141,7 +141,7 @@ def _texts(root: Node) -> dict[int, tuple[Path, ScalarNode]]:
             left += [((*path, index), item) for index, item in enumerate(node.items)]
         elif isinstance(node.value, str) and "${env:" in node.value and not node.span.is_compose:
             earlier = found.get(id(node))
-            if earlier is None or (_is_public(path) and not _is_public(earlier[0])):
+            if earlier is None or (_is_public(root, path) and not _is_public(root, earlier[0])):
                 found[id(node)] = (path, node)
     return found
 
@@ -150,8 +150,13 @@ def _names(text: str) -> list[str]:
     return [found[1] for found in _VARIABLE.finditer(text) if not found[0].startswith("$$")]
 
 
-def _is_public(path: Path) -> bool:
+def _is_public(root: Node, path: Path) -> bool:
     """Whether the forge.yaml field at *path* holds a name, and so appears in plans, labels and the state."""
+    if path[:2] == ("spec", "kubeconfigs"):
+        return True
+    if path[:2] == ("spec", "clusters") and path[3:] == ("context",):
+        driver = at(root, (*path[:3], "driver"))
+        return not isinstance(driver, ScalarNode) or driver.value != "existing"
     return bool(path) and path[-1] in _NAMING_FIELDS and _FREE_FORM.isdisjoint(path)
 
 

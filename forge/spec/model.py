@@ -34,6 +34,7 @@ from forge.spec.fields import (
 )
 from forge.spec.forwards import Forward
 from forge.spec.images import Image
+from forge.spec.kubeconfigs import KubeconfigFile
 from forge.spec.lifetime import Lifetime
 from forge.spec.links import Links
 from forge.spec.registry import Registry
@@ -89,9 +90,6 @@ class Runtime(SpecModel):
     def kind_name(self, cluster: str) -> str:
         """Return the name under which kind knows one of the lab's clusters."""
         return f"{self.cluster_prefix}-{cluster}" if self.cluster_prefix else cluster
-
-    def kind_context(self, cluster: str) -> str:
-        return f"kind-{self.kind_name(cluster)}"
 
 
 class PinnedManifest(SpecModel):
@@ -163,7 +161,11 @@ class Cluster(SpecModel):
             "How the cluster is provisioned. Defaults to the runtime's driver; existing uses `context`."
         ),
     )
-    context: NonBlank | None = Field(default=None, description="kubeconfig context; for driver existing.")
+    context: NonBlank | None = Field(
+        default=None,
+        description="Name of the cluster's kubeconfig context, in place of kind-PREFIX-NAME. "
+        "For driver existing: the context of your kubeconfig to use.",
+    )
     kubeconfig: RelativePath | None = Field(
         default=None,
         description="For driver existing: a file to use instead of your kubeconfig. A step may write it.",
@@ -196,6 +198,11 @@ class Cluster(SpecModel):
         ),
     )
 
+    @property
+    def chosen_context(self) -> str | None:
+        """The name that forge.yaml gives to the context of a cluster that Forge creates."""
+        return None if self.driver == "existing" else self.context
+
 
 class EnvironmentSpec(SpecModel):
     """The environment's resources and settings."""
@@ -206,6 +213,9 @@ class EnvironmentSpec(SpecModel):
     )
     network: Network | None = Field(default=None, description="The lab's own network.")
     clusters: tuple[Cluster, ...] = Field(default=(), description="Kubernetes clusters.")
+    kubeconfigs: tuple[KubeconfigFile, ...] = Field(
+        default=(), exclude_if=not_, description="Kubeconfig files at the paths that a test suite expects."
+    )
     services: tuple[Service, ...] = Field(default=(), description="Services outside the clusters.")
     forwards: tuple[Forward, ...] = Field(default=(), description="Local ports that lead to Services.")
     volumes: tuple[NamedVolume, ...] = Field(default=(), description="Named volumes for services.")
@@ -242,6 +252,10 @@ class EnvironmentSpec(SpecModel):
     def imageless(self) -> list[str]:
         """The names of the services without an image, which only the embedded runtime can run."""
         return [service.name for service in self.services if not service.image]
+
+    def context_of(self, cluster: Cluster) -> str:
+        """Return the kubeconfig context under which the commands of steps find a cluster."""
+        return cluster.chosen_context or f"kind-{self.runtime.kind_name(cluster.name)}"
 
     def process_of(self, service: Service) -> tuple[str, ...] | None:
         """Return the command that the embedded runtime runs in place of a service's image.

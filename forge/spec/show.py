@@ -61,7 +61,7 @@ def derived_names(environment: Environment) -> dict[str, Any]:
     clusters = {
         c.name: {"context": c.context}
         if c.driver == "existing"
-        else {"kind": spec.runtime.kind_name(c.name), "context": spec.runtime.kind_context(c.name)}
+        else {"kind": spec.runtime.kind_name(c.name), "context": spec.context_of(c)}
         for c in spec.clusters
     }
     return {

@@ -131,7 +131,7 @@ def _with_scope(step: StepResource, spec: Environment, context: PlanContext) -> 
         step,
         scope=scope(spec, context.facts, cluster, step.stack),
         root=spec.spec.root,
-        contexts={name: spec.spec.runtime.kind_context(name) for name in names},
+        contexts={name: spec.spec.context_of(clusters[name]) for name in names},
         embedded=_is_embedded(cluster, context),
         cluster_steps=lambda: _cluster_steps(step, spec, context),
         key=context.key,

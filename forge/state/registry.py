@@ -60,6 +60,7 @@ def unregister(environment_id: str) -> None:
     """
     with suppress(OSError):
         _witness(environment_id).unlink(missing_ok=True)
+        links_file(environment_id).unlink(missing_ok=True)
         _file(environment_id).unlink()
 
 
@@ -103,6 +104,11 @@ def _is_same_file(first: Path, second: Path) -> bool:
         return first.samefile(second)
     except OSError:
         return False
+
+
+def links_file(environment_id: str) -> Path:
+    """Return the file that lists a lab's kubeconfig links, with which `gc` finds them."""
+    return _folder() / f"{environment_id}.kubeconfigs"
 
 
 def _witness(environment_id: str) -> Path:

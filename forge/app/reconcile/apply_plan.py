@@ -11,6 +11,7 @@ from forge import catalog
 from forge.app import kept_volumes
 from forge.app.compose_volumes import meant_names, record_names
 from forge.app.journal import Journal
+from forge.app.kubeconfig_files import KubeconfigFiles
 from forge.app.lab import LocatedLab, now
 from forge.app.live_services import with_replicas
 from forge.app.observed import ObservedState
@@ -104,8 +105,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     hashes = _add_secret_inputs(journal, prepared)
     _repair_records(journal, prepared)
     _record_missing_fields(journal, desired_state.resources)
-    for cluster in desired_state.clusters.values():
-        adapters.clusters.update_images(cluster)
+    kubeconfigs = _prepare_clusters(prepared, adapters, journal.state.owner, note)
     late = LateValues(prepared, journal, adapters)
     links = LinkSync(journal, adapters)
 
@@ -154,10 +154,21 @@ def apply_plan(  # noqa: PLR0913 - independent options
 
     live = ObservedState(prepared.host, adapters, journal.state.owner, now(), journal.state.resources)
     code = CodeRecorder(journal, live, prepared.jobs)
-    run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, code, on_applied, before_start)
+    run = Dispatcher(
+        journal,
+        executor,
+        links,
+        prepared.restarts,
+        awaiting,
+        code,
+        on_applied,
+        before_start,
+        kubeconfigs.refresh,
+    )
     work = masking.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
     with closing(awaiting.jobs), closing(code):
         outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
+    kubeconfigs.refresh(resets_current=not prepared.partial)
     outcome = awaiting.services.conclude(events.without_tasks(outcome), note)
     kept_volumes.advise_on_failed_jobs(prepared, outcome, journal.state.owner)
     kept_volumes.record_use(prepared, journal.state)
@@ -165,10 +176,24 @@ def apply_plan(  # noqa: PLR0913 - independent options
     warnings = [*prepared.restarts.outdated(journal.state.resources), *map(masking.text, awaiting.remarks)]
     if outcome.is_complete:
         warnings += awaiting.earlier_builds()
+        warnings += [] if prepared.partial else kubeconfigs.unreachable_nodes()
     for warning in warnings:
         note(WarningNote(warning))
     _end_run(journal, outcome, None if prepared.partial else hashes, no_op=no_op)
     return replace(plan, desired=executor.desired), outcome
+
+
+def _prepare_clusters(
+    prepared: PreparedPlan, adapters: resource_kind.LabAdapters, owner: Owner, note: Callable[[str], None]
+) -> KubeconfigFiles:
+    """Apply the settings of clusters that need no action, and link the kubeconfigs, which steps may use."""
+    for cluster in prepared.desired_state.clusters.values():
+        adapters.clusters.update_images(cluster)
+        adapters.clusters.update_context(cluster)
+    kubeconfigs = KubeconfigFiles(prepared.lab, owner, adapters, note)
+    kubeconfigs.link(prepared.desired_state.spec.spec, is_partial=prepared.partial)
+    kubeconfigs.refresh()
+    return kubeconfigs
 
 
 def _end_run(journal: Journal, outcome: RunOutcome, hashes: Mapping[str, str] | None, *, no_op: bool) -> None:

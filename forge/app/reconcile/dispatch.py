@@ -23,6 +23,7 @@ class Dispatcher:
         on_applied: Called once the updated services and workloads have started, with a mapping from each
             one's name to `reloaded` or `restarted`.
         before_start: Called before a service is started or replaced. It may raise ForgeError.
+        after_cluster: Called after each action on a cluster, also a failed one. It may raise ForgeError.
     """
 
     journal: Journal
@@ -33,6 +34,7 @@ class Dispatcher:
     code: CodeRecorder
     on_applied: Callable[[Mapping[str, str]], None]
     before_start: Callable[[Key], None]
+    after_cluster: Callable[[], None]
 
     def act(self, action: Action, progress: Progress) -> None:
         key = action.change.key
@@ -47,7 +49,11 @@ class Dispatcher:
                     self.awaiting.waits.acting(key, runs_command=is_command),
                     self.code.around(action.change),
                 ):
-                    self.executor.act(action, progress)
+                    try:
+                        self.executor.act(action, progress)
+                    finally:
+                        if key.kind == "cluster":
+                            self.after_cluster()
                 self._follow_jobs(key)  # the step may have used a new namespace
                 self.links.after(action.change)
                 self.restarts.note_applied(key, self.journal.state.resources.get(key))

@@ -21,7 +21,7 @@ from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.driver import KindClusters
 from forge.host.clusters.kind.node_control import KindNodeControl
 from forge.host.clusters.kind.node_logs import read_logs
-from forge.host.clusters.kind.nodes import Node
+from forge.host.clusters.kind.nodes import ClusterNodes, Node
 from forge.host.clusters.kind.pod_network import KindPodNetwork
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.clusters.targets import ClusterTarget
@@ -162,6 +162,7 @@ class ClusterDrivers:
             case Driver.KIND:
                 with engine_errors(f"cannot start {observed.key}"):
                     self._kind.start(target, wanted, progress, cancel)
+                self.update_context(wanted)  # a lost kubeconfig comes back under kind's name
             case Driver.EMBEDDED:
                 self._embedded.start(target, wanted, progress, cancel)
             case Driver.EXISTING:
@@ -268,7 +269,7 @@ class ClusterDrivers:
             return error.why or error.what
         return ""
 
-    def _node_access(self, name: str) -> nodes.ClusterNodes:
+    def _node_access(self, name: str) -> ClusterNodes:
         """Return the way to find a cluster's node containers.
 
         For an existing cluster, first verify that its nodes are containers of that engine. Raises
@@ -276,7 +277,7 @@ class ClusterDrivers:
         """
         target = self._by_name(name)
         if target.driver is not Driver.EXISTING:
-            return nodes.ClusterNodes(self._engine, target.full_name, partial(self._kind_nodes, name))
+            return ClusterNodes(self._engine, target.full_name, partial(self._kind_nodes, name))
         try:
             with closing(open_kube(self.access(name))) as kube, engine_errors("cannot inspect the nodes"):
                 listed = kube.find("nodes", None)
@@ -284,7 +285,7 @@ class ClusterDrivers:
         except foreign.NodesOutOfReach as reason:
             what = f"cannot reach the nodes of cluster {name}"
             raise OperationFailed("FG0788", what, why=str(reason), changed=False) from None
-        return nodes.ClusterNodes(engine, full_name, partial(nodes.named, engine, full_name))
+        return ClusterNodes(engine, full_name, partial(nodes.named, engine, full_name))
 
     def pod_network(self, name: str) -> KindPodNetwork:
         return KindPodNetwork(self._node_access(name))
@@ -364,6 +365,29 @@ class ClusterDrivers:
 
     def _by_name(self, name: str) -> ClusterTarget:
         return self._target(Key("cluster", name), "", self._default)
+
+    def node_server(self, name: str) -> str | None:
+        target = self._by_name(name)
+        if target.driver is not Driver.KIND:
+            return target.metadata.network_server if target.metadata else None
+        with engine_errors(f"cannot inspect cluster {name}"):
+            first = next((node for node in self._kind_nodes(name) if node.role == "control-plane"), None)
+            address = power.address_of(self._engine, first, target.folder) if first else None
+        return f"https://{address}:{nodes.API_PORT}" if address else None
+
+    def update_context(self, wanted: ClusterResource) -> None:
+        target = self._by_name(wanted.name)
+        if wanted.driver is Driver.EXISTING or (target.driver, target.full_name) != (
+            wanted.driver,
+            wanted.full_name,
+        ):
+            return
+        try:
+            config = kubeconfig.read(target.folder.kubeconfig)
+        except kubeconfig.InvalidKubeconfig:
+            return  # the cluster's creation or start writes the file
+        if config.context != wanted.own_context:
+            target.folder.write_file("kubeconfig", config.with_name(wanted.own_context).text())
 
     def update_images(self, wanted: ClusterResource) -> None:
         if wanted.driver is Driver.EMBEDDED:

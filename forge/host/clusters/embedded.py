@@ -149,9 +149,7 @@ class EmbeddedClusters:
         cancel: Cancel,
     ) -> ClusterApi:
         """Wait for the daemon's kubeconfig, store it, and return an API client once the cluster is ready."""
-        config = self._wait_for_kubeconfig(folder, wanted, status, cancel)
-        if wanted.full_name == wanted.name:  # a lab without a prefix promises kind's own context names
-            config = config.with_name(f"kind-{wanted.name}")
+        config = self._wait_for_kubeconfig(folder, wanted, status, cancel).with_name(wanted.own_context)
         folder.write_file("kubeconfig", config.text())
         api = ClusterApi(config)
         readiness.wait(

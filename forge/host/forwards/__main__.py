@@ -31,7 +31,8 @@ def main(folder: Path, listener: int, lock: int) -> None:
     logging.basicConfig(format="%(asctime)s %(message)s", handlers=[handler])
     record = json.loads((folder / RECORD).read_bytes())
     target = ServiceTarget(**record["target"])
-    session = ApiSession(target.cluster, Path(record["kubeconfig"]), record["context"])
+    # The file has one context, which `up` may rename while this process runs.
+    session = ApiSession(target.cluster, Path(record["kubeconfig"]), "")
     with ServiceRelay(session, target).serving(socket.socket(fileno=listener)), suppress(OSError):
         os.write(sys.stdout.fileno(), b"\n")  # Forge waits for this
         while os.path.samestat((folder / LOCK).stat(), os.fstat(lock)):

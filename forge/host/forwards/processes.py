@@ -99,7 +99,6 @@ class ForwardProcesses:
             "port": wanted.port,
             "target": asdict(wanted.target),
             "kubeconfig": str(access.kubeconfig),
-            "context": access.context,
         }
         folder = self._folder / wanted.name
         with self._changing(wanted.name):

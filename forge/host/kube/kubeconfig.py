@@ -51,6 +51,21 @@ class KubeContext(Frozen):
         return serialize([self])
 
 
+def with_distinct_names(contexts: Mapping[str, KubeContext]) -> dict[str, KubeContext]:
+    """Append the cluster's name, which is the key, to each context whose name an earlier one has.
+
+    Two existing clusters can have the same context name, as the kubeconfigs of k3s or kubeadm do. kubectl
+    refuses a file in which a name is repeated.
+    """
+    distinct: dict[str, KubeContext] = {}
+    for cluster, context in contexts.items():
+        name = context.context
+        while any(name == earlier.context for earlier in distinct.values()):
+            name = f"{name}-{cluster}"
+        distinct[cluster] = context.with_name(name)
+    return distinct
+
+
 def serialize(contexts: Sequence[KubeContext]) -> bytes:
     """Build a kubeconfig, as JSON, whose current context is the first one."""
     document: dict[str, Any] = {

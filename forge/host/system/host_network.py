@@ -193,3 +193,11 @@ def _read_proc(name: str) -> str:
         return (_PROC / name).read_text(encoding="utf-8", errors="replace")
     except OSError:
         return ""
+
+
+def accepts_connections(address: str, port: int, timeout_s: float) -> bool:
+    try:
+        socket.create_connection((address, port), timeout_s).close()
+    except OSError:
+        return False
+    return True

@@ -210,6 +210,14 @@ class Clusters(Protocol):
         """Return a cluster's API URL, lab network addresses and CA, or None while it is not up."""
         ...
 
+    def node_server(self, name: str) -> str | None:
+        """Return the API server's URL at the first control plane's IP address, or None without that node."""
+        ...
+
+    def update_context(self, wanted: ClusterResource) -> None:
+        """Rename the context in a KIND or embedded cluster's private kubeconfig, if there is one yet."""
+        ...
+
     def update_images(self, wanted: ClusterResource) -> None:
         """Update an embedded cluster's image-to-command mapping. Does nothing for other drivers."""
         ...

@@ -37,6 +37,7 @@ class ClusterResource(Frozen):
         kubeconfig: The absolute path of the file that has `context`, if not the user's kubeconfig (EXISTING).
         is_late: True if a stack step writes the `kubeconfig` file, so that it exists only after that step.
         loads: The images to load onto the nodes (KIND).
+        chosen_context: The name that forge.yaml gives to its context (KIND, EMBEDDED).
     """
 
     name: str
@@ -56,6 +57,16 @@ class ClusterResource(Frozen):
     kubeconfig: str | None = field(default=None, metadata=HASHED_IF_SET)
     is_late: bool = field(default=False, metadata=HASHED_IF_SET)
     loads: tuple[str, ...] = field(default=(), metadata=NOT_HASHED)
+    chosen_context: str | None = field(default=None, metadata=NOT_HASHED)
+
+    @property
+    def own_context(self) -> str:
+        """The name of the context in the private kubeconfig (KIND, EMBEDDED)."""
+        if self.chosen_context is not None:
+            return self.chosen_context
+        # A lab without a prefix promises kind's own context names.
+        is_like_kind = self.driver is Driver.KIND or self.full_name == self.name
+        return f"kind-{self.full_name}" if is_like_kind else self.full_name
 
 
 class PinnedFile(Frozen):

@@ -83,6 +83,8 @@ def _is_path(text: str, options: list[Any], path: Path) -> bool:
         return text.startswith(".") or "/" in text
     if path[-1] == "chart" and str in options:
         return text.startswith(".")
+    if path[:2] == ("spec", "kubeconfigs") and text.startswith("~"):
+        return False
     if path[-1] == "hostPath":
         return "kindConfig" in path
     options += [o for one in options if get_origin(one) is tuple for o in _options(get_args(one)[0])]

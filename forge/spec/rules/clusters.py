@@ -43,10 +43,10 @@ def settings_match_driver(environment: Environment, source: Source) -> Iterator[
 
 
 def _unsupported_keys(cluster: Cluster, path: Path, source: Source) -> Iterator[Problem]:
-    for key in ("context", "kubeconfig"):
-        if cluster.driver != "existing" and getattr(cluster, key) is not None:
-            message = f"{key} is only for a cluster with driver: existing"
-            yield source.problem("FG0125", message, (*path, key), on_key=True, help="add driver: existing")
+    if cluster.driver != "existing" and cluster.kubeconfig is not None:
+        message = "kubeconfig is only for a cluster with driver: existing"
+        help_ = "add driver: existing; to have Forge write a file, use spec.kubeconfigs"
+        yield source.problem("FG0125", message, (*path, "kubeconfig"), on_key=True, help=help_)
     if cluster.driver in ("existing", "embedded"):
         kind_only = {
             "nodeImage": cluster.node_image,

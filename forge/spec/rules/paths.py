@@ -77,6 +77,7 @@ def paths_stay_inside(environment: Environment, source: Source, files: Files) ->
 def files_exist(environment: Environment, source: Source, files: Files) -> Iterator[Problem]:
     root = environment.spec.root
     made = {posixpath.normpath(used.path) for used in used_paths(environment) if used.made}
+    made |= {posixpath.normpath(file.path) for file in environment.spec.kubeconfigs}
     for used in used_paths(environment):
         if not used.is_plain or used.is_generated or posixpath.normpath(used.path) in made:
             continue

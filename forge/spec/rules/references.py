@@ -106,6 +106,9 @@ def _named_clusters(environment: Environment) -> Iterator[tuple[Path, str]]:
             yield ("spec", "services", index, "fromCluster"), service.from_cluster
     for index, forward in enumerate(spec.forwards):
         yield ("spec", "forwards", index, "cluster"), forward.cluster
+    for index, file in enumerate(spec.kubeconfigs):
+        for entry, name in enumerate(file.clusters):
+            yield ("spec", "kubeconfigs", index, "clusters", entry), name
     for index, image in enumerate(spec.images):
         if image.load != ("all",):
             for entry, name in enumerate(image.load):

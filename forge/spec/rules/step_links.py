@@ -159,6 +159,11 @@ def file_links(leaves: Iterable[LeafUse], writers: Writers) -> Iterator[Link]:
                     yield Link(step, source, (*leaf.path, *one.field), f"reads {file} from", is_certain)
 
 
+def input_paths(leaf: LeafUse) -> list[str]:
+    """Return the normalized paths of the files that a step reads, or may read."""
+    return [_normal(one.name, leaf.scope) for one in leaf.step.inputs() if one.IS_PATH or one.MAY_BE_PATH]
+
+
 def copy_links(leaves: Sequence[LeafUse]) -> Iterator[tuple[LeafUse, str, list[StepId]]]:
     """Yield each step with `from`, its source's cluster, and the steps that may make or patch that source.
 

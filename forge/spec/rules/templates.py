@@ -63,7 +63,16 @@ def templates_are_in_rendered_fields(environment: Environment, source: Source) -
 
 
 def _unrendered(environment: Environment) -> Iterator[tuple[Path, str]]:
-    for name in ("runtime", "network", "clusters", "volumes", "images", "certificates", "secrets"):
+    for name in (
+        "runtime",
+        "network",
+        "clusters",
+        "kubeconfigs",
+        "volumes",
+        "images",
+        "certificates",
+        "secrets",
+    ):
         yield from texts(getattr(environment.spec, name), ("spec", name))
     for index, service in enumerate(environment.spec.services):
         for path, text in texts(service, ("spec", "services", index)):

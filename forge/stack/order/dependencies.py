@@ -25,6 +25,7 @@ from forge.spec.model import Cluster, Environment
 from forge.spec.services import Service
 from forge.spec.stacks import ForEachStep, Step
 from forge.stack.order.file_order import StepDependencies
+from forge.stack.order.kubeconfig_readers import with_kubeconfig_order
 from forge.stack.order.late_certificates import late_keys, with_late_certificates
 from forge.stack.order.load_balancer import may_install_cni, needs_load_balancer
 from forge.stack.order.mount_order import with_mount_order
@@ -86,6 +87,7 @@ def with_dependencies(
             _add_template_edges(_service_paths(service, spec), producers, desired, edges)
     merged = links.add_to({key: _merge_edges(d, found[key]) for key, d in desired.items()})
     merged = with_late_certificates(merged, [key for key, _ in steps])
+    merged = with_kubeconfig_order(spec, merged, steps)
     return with_mount_order(spec, merged, outputs, "" if files is None else str(files.config_dir))
 
 

@@ -242,6 +242,9 @@ class FakeClusters:
         address = str(IPv4Address(zlib.crc32(found.id.encode())))
         return ClusterAddresses(self.access(name).network_server, address, (address,), "")
 
+    def update_context(self, wanted: ClusterResource) -> None:
+        """These clusters keep their contexts. tests/forge/labs/clusters/test_kubeconfigs.py has real ones."""
+
     def update_images(self, wanted: ClusterResource) -> None:
         with self.fleet.lock:
             found = self.fleet.clusters.get(wanted.full_name)

@@ -58,6 +58,7 @@ spec:
       stacks: [all]
       properties: {region: us, list: [{a: 1}], nested: {deep: [true, null, 1.5]}}
       driver: kind
+      context: east
       flatNetwork: mesh
       allowUncheckedRules: true
       pool: 172.30.200.0/24
@@ -65,6 +66,7 @@ spec:
       kindConfig: {networking: {ipFamily: ipv4}}
       ports: [{host: 9090, container: 30090}]
     - {name: far, driver: existing, context: prod, kubeconfig: .forge/far}
+  kubeconfigs: [{path: ~/.kube/east, clusters: [east], address: node}]
   services:
     - name: web
       image: "web:${env:TAG}"

@@ -118,7 +118,7 @@ class KindClusters:
                 self._pull_node_image(wanted, progress, cancel)
                 kind_started = True
                 run = KindRun(program, self._engine, folder, progress, cancel, on_nodes_up)
-                config = run.create_nodes(wanted)
+                config = run.create_nodes(wanted).with_name(wanted.own_context)
                 return self._finish(wanted, folder, metadata, config, progress, cancel)
         except (ForgeError, EngineError) as error:
             # The nodes of a failed creation hold the logs that explain it. They are kept if the next `up` or

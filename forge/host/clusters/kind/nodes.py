@@ -18,7 +18,7 @@ from forge.threads import all_at_once
 
 CLUSTER = "io.x-k8s.kind.cluster"
 ROLE = "io.x-k8s.kind.role"
-_API_PORT = 6443
+API_PORT = 6443
 _STOP_S = 10
 _QUIET_S = 0.3
 
@@ -96,7 +96,7 @@ def _start_order(node: Node) -> tuple[int, str]:
 
 def _node(container: ContainerInfo) -> Node:
     networks = tuple(network.network_id or name for name, network in container.networks.items())
-    api = next((port for port in container.ports if port.container == _API_PORT), None)
+    api = next((port for port in container.ports if port.container == API_PORT), None)
     return Node(
         id=container.id,
         name=container.name,
@@ -149,7 +149,7 @@ def network_server(nodes: Iterable[Node]) -> str:
     """Return the API server's URL for containers on the same network."""
     names = {node.role: node.name for node in reversed(tuple(nodes))}
     front = names.get("external-load-balancer") or names.get("control-plane") or ""
-    return f"https://{front}:{_API_PORT}"
+    return f"https://{front}:{API_PORT}"
 
 
 def addresses(engine: Engine, nodes: Iterable[Node]) -> dict[Node, str]:

@@ -35,6 +35,14 @@ def record_addresses(engine: Engine, present: Sequence[Node], folder: ClusterDir
         folder.write_file(_FILE, json.dumps(known | now).encode())
 
 
+def address_of(engine: Engine, node: Node, folder: ClusterDirectory) -> str | None:
+    """Return a node's IPv4 address. For a stopped node, it is the one that `start` will ask for."""
+    if live := nodes.addresses(engine, [node]).get(node):
+        return live
+    recorded = _read(folder).get(node.name)
+    return recorded[1] if recorded else None
+
+
 def stop(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> None:
     prepare_stop(engine, present, folder)
     nodes.stop(engine, present)

@@ -10,7 +10,7 @@ from tests.forge.spec.reading import HEAD, told
     [
         pytest.param("driver: existing, context: prod", [], id="existing with its context"),
         pytest.param("driver: existing", ['FG0125 6:32 existing cluster "a" needs a kubeconfig context'], id="existing without"),
-        pytest.param("context: prod", ["FG0125 6:24 context is only for a cluster with driver: existing"], id="a context without the driver"),
+        pytest.param("kubeconfig: .forge/k", ["FG0125 6:24 kubeconfig is only for a cluster with driver: existing"], id="a kubeconfig without the driver"),
         pytest.param("driver: embedded, nodeImage: x", ["FG0125 6:42 nodeImage is only for a KIND cluster, and this one has driver: embedded"], id="a node image on embedded"),
         pytest.param("driver: existing, context: c, kindConfig: {}", ["FG0125 6:54 kindConfig is only for a KIND cluster, and this one has driver: existing"], id="a KIND configuration elsewhere"),
         pytest.param("driver: kind, nodeImage: x, kindConfig: {networking: {}}", [], id="KIND with both"),
