@@ -114,7 +114,10 @@ class LabTest(Frozen):
             await_listening(self.lab, self.console.note, cancel)
             warning = guard.check_lab()
             shared.begin_command()
+            started_at = time.time()
             code = self._run_command(cancel)
+            if code:
+                self._name_unserved_resources(started_at)
             # The warning is printed after the command, whose output would otherwise push it off the screen.
             if warning:
                 self.console.note(warning)
@@ -125,6 +128,16 @@ class LabTest(Frozen):
             self.console.text_error(error)
             is_refusal = isinstance(error, UsageError | ConfigErrors) or error.code == "FG0945"
             return exit_code(error), not is_refusal
+
+    def _name_unserved_resources(self, since: float) -> None:
+        state = self.lab.store.read()
+        if state is None or not any(key.kind == "cluster" for key in state.resources):
+            return
+        from forge.host.clusters.embedded import unserved_resources
+        from forge.stack.embedded_limits import limit_of_requests
+
+        if advice := limit_of_requests(unserved_resources(self.lab.state_dir, since)):
+            self.console.note(WarningNote(f"some requests of the command failed, because {advice}"))
 
     def _guard(self) -> OldCodeGuard:
         lab, needed = self.lab, None

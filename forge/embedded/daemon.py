@@ -2,6 +2,7 @@
 
 <dir>/admin.kubeconfig: administrator credentials
 <dir>/pid, <dir>/log: the daemon's PID and log
+<dir>/unserved/: the resources that clients have asked for in vain
 <dir>/store.sqlite, <dir>/pki/: state that survives restarts
 
 Components, such as the node, are coroutines that run alongside the server until it stops.
@@ -12,9 +13,11 @@ import ipaddress
 import logging
 import sqlite3
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from forge import atomic
+from forge.embedded import unserved_requests
 from forge.embedded.api import kinds
 from forge.embedded.api.auth import certs
 from forge.embedded.api.auth.authn import TokenAuthenticator
@@ -91,7 +94,7 @@ async def serve(
     cluster.ca_pem = certificates.ca.read_text()
     signer = TokenSigner(certificates.token_key)
     auth = AuthServices(Authorizer(cluster.store), TokenAuthenticator(cluster, signer), signer)
-    dispatcher = Dispatcher(cluster, auth)
+    dispatcher = Dispatcher(cluster, auth, on_unserved=partial(unserved_requests.note, settings.folder))
     server = ApiServer(dispatcher, settings.host, settings.port, certs.server_context(certificates))
     try:
         host, port = await _listen(server, settings)

@@ -57,6 +57,20 @@ def embedded_limit(resource: StepResource, lab: LabAdapters, cancel: Cancel) -> 
     for name in sorted(missing - _UNSERVED_KINDS):
         if name.isidentifier() and (meant := nearest(name, _served_kinds() | _UNSERVED_KINDS)):
             return f'Forge knows no built-in kind "{name}": did you mean "{meant}"?'
+    return _advice(missing)
+
+
+def limit_of_requests(resources: Iterable[str]) -> str:
+    """Return advice if Kubernetes has some of these resources, which clients have missed, or else ""."""
+    plurals = set()
+    for kind in map(str.lower, _UNSERVED_KINDS):
+        plurals.add(
+            f"{kind[:-1]}ies" if kind.endswith("y") else f"{kind}es" if kind.endswith("s") else f"{kind}s"
+        )
+    return _advice(name for name in resources if name in plurals or name.startswith("pods/"))
+
+
+def _advice(missing: Iterable[str]) -> str:
     names = ", ".join(sorted(missing))
     return names and f"the embedded runtime has no {names}: use KIND, with --runtime docker"
 

@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 
 import forge
+from forge.embedded import unserved_requests
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.kernel import linux
 from forge.embedded.process.spec import (
@@ -31,7 +32,7 @@ from forge.embedded.process.wire import SupervisorPaths
 from forge.errors import ForgeError, OperationFailed
 from forge.host.clusters import owner_marker, readiness, restart, targets
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
-from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
+from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata, cluster_names
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube import kubeconfig
 from forge.notes import WarningNote
@@ -408,3 +409,11 @@ def _did_not_start(name: str, why: str, lines: Sequence[str]) -> OperationFailed
         hint="check the daemon's log below, then run `praxis-forge up` again",
         detail=tuple(lines),
     )
+
+
+def unserved_resources(state_dir: Path, since: float) -> set[str]:
+    """Return the resources that the lab's embedded clusters lack, and were asked for since a Unix time."""
+    asked: set[str] = set()
+    for name in cluster_names(state_dir):
+        asked |= unserved_requests.asked_since(ClusterDirectory(state_dir, name).path / "data", since)
+    return asked

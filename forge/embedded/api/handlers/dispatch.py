@@ -4,7 +4,7 @@ Checks run in kube-apiserver's order: 401 for a bad token, 403 for missing permi
 resource, and only then the verb, options and body.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
@@ -28,6 +28,8 @@ class Dispatcher:
     cluster: Cluster
     auth: AuthServices
     logs: PodLogHandler | None = None  # set by the node, if there is one
+    on_unserved: Callable[[str], None] = lambda _: None
+    """Called with a resource such as `jobs` or `pods/exec` that an administrator asks for in vain."""
 
     def user(
         self, certificate_user: User | None, headers: Mapping[str, str], groups: list[str], path: str
@@ -56,6 +58,8 @@ class Dispatcher:
         verb = _verb(request)
         self._authorize(request, verb)
         options.check_timeout(request.query)
+        if request.user.is_admin and (unserved := self._unserved(target)):
+            self.on_unserved(unserved)
         resource = self._find(target)
         _check_verb(request, resource, verb)
         request.target = replace(target, verb=verb)
@@ -80,6 +84,13 @@ class Dispatcher:
         access = rbac.AccessRequest(verb, target.group, resource, target.namespace, target.name)
         if not self.auth.authorizer.decide(request.user, access).allowed:
             raise rbac.forbidden_error(request.user, access)
+
+    def _unserved(self, target: RequestInfo) -> str:
+        """Return the requested resource if Kubernetes may have it and this server does not, and else ""."""
+        found = self.cluster.registry.find(target.group, target.version, target.resource)
+        if found is None:
+            return target.resource if "." not in target.group or target.group.endswith(".k8s.io") else ""
+        return _missing(found, target.subresource) if target.subresource else ""
 
     def _find(self, target: RequestInfo) -> Resource:
         registry = self.cluster.registry

@@ -82,7 +82,8 @@ def error_response(error: status.ApiError, accept: str) -> ApiResponse:
         headers["X-Content-Type-Options"] = "nosniff"
         return ApiResponse(error.message.encode(), error.code, TEXT, headers=headers)
     media = negotiate.error_media(accept)
-    return ApiResponse(serialize(error.status(), media), error.code, media, headers=headers)
+    body = serialize(error.status(), media).removesuffix(b"\n") + b"\n"  # as Go's JSON encoder ends it
+    return ApiResponse(body, error.code, media, headers=headers)
 
 
 def text(body: str, code: int = 200) -> ApiResponse:

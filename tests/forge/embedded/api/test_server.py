@@ -26,6 +26,12 @@ def said(answer: httpx.Response) -> tuple[int, str]:
     return answer.status_code, f"{body.get('reason', '')}: {body['message']}"
 
 
+@pytest.mark.parametrize("accept", ["application/json", "application/yaml"])
+def test_an_error_body_ends_in_one_newline(client: httpx.Client, accept: str) -> None:
+    body = client.get("/api/v1/namespaces/absent", headers={"Accept": accept}).text
+    assert body == body.rstrip() + "\n"
+
+
 def test_the_version_says_that_this_is_not_kubernetes(client: httpx.Client) -> None:
     for path in ("/version", "/version/"):
         assert client.get(path).json()["gitVersion"] == "v1.32.13+forge"

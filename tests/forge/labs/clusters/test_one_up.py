@@ -150,6 +150,21 @@ def test_tests_and_steps_get_the_contexts_that_kind_would_give(forge):
     assert seen(forge) == ["kind-hub", "kind-spoke"] * 2
 
 
+def test_a_failed_test_names_what_it_asked_the_embedded_runtime_for(forge):
+    write(forge)
+    forge("up")
+    paths = [
+        "/apis/batch/v1/jobs",
+        "/api/v1/namespaces/default/pods/app/exec",
+        "/api/v1/typos",
+        "/apis/a.test/v1/cronjobs",
+    ]
+    script = "; ".join(f"kubectl get --raw {path} 2>/dev/null" for path in paths)
+    said = " ".join(forge("test", "--", "sh", "-c", script, check=1).stderr.split())
+    assert "the embedded runtime has no jobs, pods/exec: use KIND" in said
+    assert "use KIND" not in forge("test", "--", "false", check=1).stderr
+
+
 def test_a_kubeconfig_waits_for_its_account(forge):
     kubeconfig = {
         "type": "kubeconfig",
