@@ -11,7 +11,7 @@ from forge.errors import OperationFailed
 from forge.frozen import Frozen
 from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
-from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object, ObjectRef
+from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object, ObjectRef, StepOutput
 from forge.plan.reports.object_diff import FieldChange, ObjectDiff, field_changes, without_old_values
 from forge.plan.resources import Driver, StepResource
 from forge.plan.values import Desired, Key, Owner, Phase, Verb
@@ -28,6 +28,7 @@ from forge.stack.objects.handover import HELM_MANAGER, has_forge_fields, release
 from forge.stack.objects.inventory import Identity, identities
 from forge.stack.objects.namespace_labels import as_declared_so_far
 from forge.stack.objects.string_data import with_data_only
+from forge.stack.patches import saved
 from forge.stack.recreate import is_immutable_error, is_recreatable
 
 _UNRENDERED = "no preview: it cannot be rendered now; if that lasts, `up` says why"
@@ -118,7 +119,11 @@ class _ClusterPreview:
             secrets = known.texts()
             yield from filter(None, (self._preview(write, view, secrets) for write in self._writes.values()))
             for key, step in self._patching.items():
-                yield from _patch_diffs(key, step, view, secrets)
+                patches = [
+                    *saved.outputs_in(self._records.values(), step.cluster),
+                    saved.leftovers_of(step.cluster),
+                ]
+                yield from _patch_diffs(key, step, view, secrets, patches)
         yield from self._removals(kept | identities(ObjectRef.of(w.manifest) for w in self._writes.values()))
 
     def _collect(self, key: Key, step: StepResource, view: ClusterView) -> Iterator[ObjectDiff]:
@@ -245,11 +250,11 @@ def _may_write_input(source: Desired, reader: StepResource) -> bool:
 
 
 def _patch_diffs(
-    key: Key, step: StepResource, view: ClusterView, secrets: Collection[str]
+    key: Key, step: StepResource, view: ClusterView, secrets: Collection[str], patches: Collection[StepOutput]
 ) -> Iterator[ObjectDiff]:
     for rendered in rendered_so_far(step):
         try:
-            previews = list(rendered.step.patch_previews(view, view.kube))
+            previews = list(rendered.step.patch_previews(view, view.kube, patches))
         except OperationFailed as error:
             yield ObjectDiff(key, Verb.UPDATE, None, note=_rejection(error, key))
             continue

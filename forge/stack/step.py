@@ -316,8 +316,13 @@ class StepType(BaseStep):
     def appends_to_lists(self) -> bool:
         return False
 
-    def patch_previews(self, view: ObjectLookup, kube: Kube) -> Iterable[tuple[Object, Object]]:
-        """Return each object that the step patches, as it is and as it would be."""
+    def patch_previews(
+        self, view: ObjectLookup, kube: Kube, patches: Iterable[StepOutput]
+    ) -> Iterable[tuple[Object, Object]]:
+        """Return each object that the step patches, as it is and as it would be.
+
+        *patches* are the files in which the cluster's patches have recorded the items that they added.
+        """
         return ()
 
     def captured_objects(self, view: ObjectLookup) -> list[ObjectRef]:

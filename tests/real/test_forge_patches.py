@@ -78,6 +78,50 @@ def test_each_item_is_added_as_by_kubectl_and_only_once(lab):
     assert lab.get("deployment/web", ".spec.template") == expected
 
 
+ELSEWHERE = {"kind": "ServiceAccount", "name": "agent", "namespace": "elsewhere"}
+ADD_AGENT = [{"op": "add", "path": "/subjects/-", "value": {"kind": "ServiceAccount", "name": "agent"}}]
+LABEL = {"op": "add", "path": "/metadata/labels", "value": {"a": "b"}}
+
+
+def create_binding(lab, name, subject):
+    role = {"kind": "Role", "name": "view"}
+    create(lab, "RoleBinding", name, "rbac.authorization.k8s.io/v1", roleRef=role, subjects=[subject])
+
+
+def give_namespace(lab, binding):
+    """Add a field to the second subject, as a controller would."""
+    gain = json.dumps([{"op": "add", "path": "/subjects/1/namespace", "value": "gained"}])
+    lab.cluster.run("kubectl", "patch", binding, "-n", lab.namespace, "--type=json", "-p", gain)
+
+
+def test_an_item_is_added_beside_a_namesake_and_recognized_after_it_has_gained_a_field(lab):
+    create_binding(lab, "agents", ELSEWHERE)
+    lab.up(step("rolebinding/agents", ADD_AGENT))
+    assert lab.get("rolebinding/agents", ".subjects[*].name") == "agent agent"
+
+    give_namespace(lab, "rolebinding/agents")
+    lab.forge("status")
+    lab.configure(step("rolebinding/agents", [*ADD_AGENT, LABEL]))
+    assert "subjects" not in lab.forge("plan", "--diff").stdout
+    lab.forge("up")
+    assert lab.get("rolebinding/agents", ".subjects[*].namespace") == "elsewhere gained"
+
+    lose = json.dumps([{"op": "remove", "path": "/subjects/1"}])
+    lab.cluster.run("kubectl", "patch", "rolebinding/agents", "-n", lab.namespace, "--type=json", "-p", lose)
+    lab.forge("up")
+    assert lab.get("rolebinding/agents", ".subjects[*].name") == "agent agent"
+
+
+def test_a_released_lab_plans_only_the_item_that_was_taken_for_its_namesake(lab):
+    create_binding(lab, "added", ELSEWHERE | {"name": "other"})
+    create_binding(lab, "skipped", ELSEWHERE)
+    lab.configure(step("rolebinding/added", ADD_AGENT), step("rolebinding/skipped", ADD_AGENT))
+    run_released(lab.forge, "0.15.0", "up")
+    give_namespace(lab, "rolebinding/added")
+    assert "step/east/app/01" not in (plan := lab.forge("plan").stdout)
+    assert "step/east/app/02-patch" in plan
+
+
 def test_the_plan_shows_an_item_that_the_last_release_has_skipped(lab):
     create_deployment(lab, "web")
     held = step(

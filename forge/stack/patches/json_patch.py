@@ -1,11 +1,12 @@
 """Make a JSON patch (RFC 6902) safe to repeat: leave out the operations whose work is done. No I/O."""
 
 import copy
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
 from forge.plan.objects import Object
+from forge.stack.patches.added_items import AddedItem, has_only_gained, namesakes
 from forge.threads import IMPORT_LOCK
 
 type Operation = Mapping[str, Any]
@@ -41,8 +42,13 @@ def appends(patch: Any) -> bool:
     return isinstance(patch, list) and any(one["op"] == "add" and one["path"].endswith("/-") for one in patch)
 
 
-def needed_operations(operations: Sequence[Operation], live: Object, dry_run: DryRun) -> list[Operation]:
-    """Return the operations to send, or none if the object is as they would leave it."""
+def needed_operations(
+    operations: Sequence[Operation], live: Object, dry_run: DryRun, added: Collection[AddedItem] = ()
+) -> list[Operation]:
+    """Return the operations to send, or none if the object is as they would leave it.
+
+    *added* has the items that the lab is recorded to have added to this object.
+    """
     with IMPORT_LOCK:
         import jsonpatch
         from jsonpointer import JsonPointerException, resolve_pointer
@@ -60,7 +66,7 @@ def needed_operations(operations: Sequence[Operation], live: Object, dry_run: Dr
             if _has_run(parent, [op["value"] for op in group]):
                 continue
             if isinstance(first["value"], dict) and _has_item(
-                parent, first["value"], parent_path, live, dry_run
+                parent, first["value"], parent_path, live, dry_run, added
             ):
                 continue
         needed += group
@@ -121,10 +127,18 @@ def _has_run(items: Sequence[Any], values: Sequence[Any]) -> bool:
     return any(items[start : start + len(values)] == values for start in starts)
 
 
-def _has_item(items: Sequence[Any], written: Object, path: str, live: Object, dry_run: DryRun) -> bool:
+def _has_item(
+    items: Sequence[Any],
+    written: Object,
+    path: str,
+    live: Object,
+    dry_run: DryRun,
+    added: Collection[AddedItem],
+) -> bool:
     """Whether the list at *path* has an item as the server would store it, with its defaults and spellings.
 
-    The server is asked to replace an item, because it may refuse to add a second one of the same name.
+    An item with a name may also have gained fields, if it is known to be the same item: *added* shows that
+    the patch has added it, or the server allows only one of that name.
     """
     with IMPORT_LOCK:
         from jsonpointer import resolve_pointer
@@ -132,39 +146,28 @@ def _has_item(items: Sequence[Any], written: Object, path: str, live: Object, dr
     stored_items = resolve_pointer(live, path, None)
     if not isinstance(stored_items, list):
         return False
-    candidates = [one for one in items if isinstance(one, dict) and one.get("name") == written.get("name")]
-    if "name" in written and any(_has_only_gained(one, written, written) for one in candidates):
+    candidates = namesakes(items, written)
+    is_own = any((one.path, one.value) == (path, written) and one.is_in(items) for one in added)
+    if is_own and any(has_only_gained(one, written, written) for one in candidates):
         return True
+
+    def list_after(operation: str, index: int | str) -> list[Any]:
+        result = dry_run({"op": operation, "path": f"{path}/{index}", "value": written})
+        found = resolve_pointer(result, path, None) if result else None
+        return found if isinstance(found, list) else []
+
     for index in reversed(range(len(stored_items))):
         if stored_items[index] not in candidates:
             continue
-        result = dry_run({"op": "replace", "path": f"{path}/{index}", "value": written})
-        result_items = resolve_pointer(result, path, None) if result else None
+        # The server is asked to replace an item, because it may refuse to add a second one of the same name.
+        replaced = list_after("replace", index)
         # The server refuses or drops a duplicate, so the item may be one of the other candidates.
-        if not isinstance(result_items, list) or len(result_items) != len(stored_items):
+        if len(replaced) != len(stored_items):
             continue
-        as_stored = result_items[index]
-        if "name" not in written:
-            return as_stored in candidates
-        return any(_has_only_gained(one, as_stored, written) for one in candidates)
+        as_stored = replaced[index]
+        if as_stored in candidates:
+            return True
+        if "name" not in written or not any(has_only_gained(one, as_stored, written) for one in candidates):
+            return False
+        return is_own or len(list_after("add", "-")) <= len(stored_items)
     return False
-
-
-def _has_only_gained(present: Any, as_stored: Any, written: Any) -> bool:
-    """Whether a value equals *as_stored*, the server's form of *written*, in each written field."""
-    if written and all(isinstance(one, dict) for one in (present, as_stored, written)):
-        return all(_has_only_gained(present.get(key), as_stored.get(key), written[key]) for key in written)
-    if written and all(map(has_names, (present, as_stored, written))):
-        return _has_only_gained(by_name(present), by_name(as_stored), by_name(written))
-    return bool(present == as_stored)
-
-
-def has_names(value: Any) -> bool:
-    """Whether a value is a list of items with distinct names."""
-    if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
-        return False
-    return len({item.get("name") for item in value if isinstance(item.get("name"), str)}) == len(value)
-
-
-def by_name(items: Sequence[Object]) -> dict[str, Object]:
-    return {item["name"]: item for item in items}

@@ -11,8 +11,9 @@ from typing import Any
 
 from forge.frozen import Frozen
 from forge.plan.objects import Object
+from forge.stack.patches.added_items import AddedItem, by_name, has_names, named_additions
 from forge.stack.patches.dns_zones import without_own_zones
-from forge.stack.patches.json_patch import by_name, has_names, is_value_of
+from forge.stack.patches.json_patch import is_value_of
 
 type Segment = str | dict[str, Any]
 
@@ -69,6 +70,31 @@ def restored(content: Object, changes: Iterable[Overwrite]) -> Object:
             # Others have added to the mapping or list that the patch created, and their part stays.
             _put(parent, change.path[-1], _without(present, change.new), 0)
     return result
+
+
+def items_shown_by(changes: Sequence[Overwrite], body: Any) -> list[AddedItem]:
+    """Return the named items of a JSON patch that its *changes* show it to have added.
+
+    It completes a saved patch that lacks this record. Each item counts as the only one of its kind.
+    """
+    shown: list[AddedItem] = []
+    for path, value in named_additions(body):
+        name = value["name"]
+        gained = 0
+        for change in changes:
+            keys = [segment for segment in change.path if isinstance(segment, str)]
+            if keys == [key for key in path.split("/")[1:] if not key.isdigit()][: len(keys)]:
+                gained += _count_named(change.new, name) - _count_named(change.old, name)
+        if gained > sum((one.path, one.value["name"]) == (path, name) for one in shown):
+            shown.append(AddedItem(path, value, 1))
+    return shown
+
+
+def _count_named(value: Any, name: Any) -> int:
+    """Count the outermost mappings with this name in a value."""
+    if isinstance(value, dict):
+        return 1 if value.get("name") == name else _count_named(list(value.values()), name)
+    return sum(_count_named(inner, name) for inner in value) if isinstance(value, list) else 0
 
 
 def value_at(content: Any, path: Sequence[Segment]) -> Any:

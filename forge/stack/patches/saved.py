@@ -18,7 +18,8 @@ from forge.plan.interfaces.files import Files
 from forge.plan.objects import PATCH, StepOutput
 from forge.plan.resources import StepResource
 from forge.plan.values import Recorded
-from forge.stack.patches.overwrites import Overwrite
+from forge.stack.patches.added_items import AddedItem
+from forge.stack.patches.overwrites import Overwrite, items_shown_by
 
 FOLDER = "secrets/_patches"
 """The folder of the saved patches, relative to the state directory."""
@@ -33,12 +34,14 @@ class PatchedObject:
         overwrites: The fields that the patch has changed, with the values that they had before any patch.
         ceded: The fields that a later step has set since. `old` is that step's value.
         covered: The fields in which this patch has replaced the value of another patch. `old` is that value.
+        added: The named items that a JSON patch has added to lists.
     """
 
     address: tuple[str, str, str, str]
     overwrites: list[Overwrite] = field(default_factory=list)
     ceded: list[Overwrite] = field(default_factory=list)
     covered: list[Overwrite] = field(default_factory=list)
+    added: list[AddedItem] = field(default_factory=list)
 
 
 @dataclass(slots=True, repr=False)
@@ -54,6 +57,20 @@ def output_of(resource: StepResource, fields: object) -> StepOutput:
     text = json.dumps([resource.cluster, fields], sort_keys=True)
     name = hmac.digest(resource.key, text.encode(), "sha256").hex()[:32]
     return StepOutput(PATCH, f".forge/{FOLDER}/{name}")
+
+
+def leftovers_of(cluster: str) -> StepOutput:
+    """Return the file of the added items that stayed when a cluster's patches were taken back.
+
+    Such an item stays if it has gained fields. An edited patch that still adds it inherits it from here.
+    """
+    return StepOutput(PATCH, f".forge/{FOLDER}/left-in-{cluster}")
+
+
+def added_to(uid: str, patches: Iterable[SavedPatch | None]) -> list[AddedItem]:
+    """Return the items that these patches have added to one object."""
+    entries = [patch.objects[uid] for patch in patches if patch is not None and uid in patch.objects]
+    return [item for entry in entries for item in entry.added]
 
 
 def outputs_in(records: Iterable[Recorded], cluster: str) -> Iterator[StepOutput]:
@@ -80,7 +97,7 @@ def load(output: StepOutput, files: Files) -> SavedPatch | None:
     if not files.exists(output.name):
         return None
     try:
-        return msgspec.json.decode(files.read(output.name), type=SavedPatch)
+        patch = msgspec.json.decode(files.read(output.name), type=SavedPatch)
     except msgspec.DecodeError:
         raise OperationFailed(
             "FG0882",
@@ -88,3 +105,6 @@ def load(output: StepOutput, files: Files) -> SavedPatch | None:
             why=f"{files.path(output.name)} is damaged",
             hint="delete that file; the patched fields then keep their values when the step is removed",
         ) from None
+    for entry in patch.objects.values():
+        entry.added = entry.added or items_shown_by(entry.overwrites, patch.body)
+    return patch

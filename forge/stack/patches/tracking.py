@@ -12,6 +12,7 @@ from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object, ObjectRef, StepOutput
 from forge.stack.objects.inventory import Identity
 from forge.stack.patches import saved
+from forge.stack.patches.added_items import AddedItem, still_in
 from forge.stack.patches.overwrites import Overwrite, patchable, restored, value_at
 from forge.stack.patches.saved import PatchedObject, SavedPatch
 from forge.stack.patches.writing import pending_overwrites, write_originals
@@ -55,7 +56,8 @@ def has_drifted(patch: SavedPatch, objects: Iterable[Object], kube: Kube) -> boo
     for live in objects:
         entry = patch.objects.get(live["metadata"]["uid"])
         ceded = [(list(one.path), one.old) for one in entry.ceded] if entry else []
-        if any((one.path, one.old) not in ceded for one in pending_overwrites(kube, live, patch.body)):
+        pending = pending_overwrites(kube, live, patch.body, entry.added if entry else ())
+        if any((one.path, one.old) not in ceded for one in pending):
             return True
     return False
 
@@ -73,13 +75,14 @@ def pending_in(
             live = kube.get(*address) if among is None or ObjectRef(*address).identity in among else None
             if live is None:
                 continue
+            uid = live["metadata"]["uid"]
             try:
-                found[output, live["metadata"]["uid"]] = pending_overwrites(kube, live, patch.body)
+                found[output, uid] = pending_overwrites(kube, live, patch.body, saved.added_to(uid, [patch]))
             except OperationFailed as error:
                 if error.is_transient:
                     raise
                 continue  # a later step has removed what the patch refers to
-            patch.objects.setdefault(live["metadata"]["uid"], PatchedObject(address))
+            patch.objects.setdefault(uid, PatchedObject(address))
         if any(key[0] == output for key in found):
             saved.save(patch, output, files)
     return found
@@ -116,7 +119,36 @@ def take_back(outputs: Iterable[StepOutput], cluster: str, context: ApplyContext
         if any(entry.covered for entry in patch.objects.values()):
             for name, other in staying.items():
                 saved.save(other, name, context.files)
+        if not context.deletions.is_teardown:
+            _save_leftovers(patch, cluster, context)
         delete.saved_undo(output, context)
+
+
+def _save_leftovers(patch: SavedPatch, cluster: str, context: ApplyContext) -> None:
+    """Remember the items that are still there after *patch* was taken back, for its edited successor."""
+    output = saved.leftovers_of(cluster)
+    for uid, entry in patch.objects.items():
+        if items := _remaining_items(entry, context.kube(cluster)):
+            left = saved.load(output, context.files) or SavedPatch(None)
+            left.objects.setdefault(uid, PatchedObject(entry.address)).added.extend(items)
+            saved.save(left, output, context.files)
+
+
+def inherit_leftovers(patch: SavedPatch, cluster: str, files: Files) -> None:
+    """Forget the left-over items that *patch* now has in its own record."""
+    output = saved.leftovers_of(cluster)
+    left = saved.load(output, files)
+    if left is None:
+        return
+    for uid, entry in left.objects.items():
+        own = [(item.path, item.value) for item in saved.added_to(uid, [patch])]
+        entry.added = [item for item in entry.added if (item.path, item.value) not in own]
+    saved.save(left, output, files)
+
+
+def _remaining_items(entry: PatchedObject, kube: Kube) -> list[AddedItem]:
+    live = kube.get(*entry.address) if entry.added else None
+    return still_in(entry.added, live) if live else []
 
 
 def _uncover(entry: PatchedObject, staying: Collection[PatchedObject]) -> None:
@@ -146,8 +178,9 @@ def lift_from(objects: Collection[Identity], outputs: Iterable[StepOutput], kube
         # A field that cannot go back, such as the size of a claim, keeps its saved original.
         refused = {address for address, _ in _restore(patch, uids, kube)}
         for uid in uids:
-            if patch.objects[uid].address not in refused:
-                patch.objects[uid] = PatchedObject(patch.objects[uid].address)
+            entry = patch.objects[uid]
+            if entry.address not in refused:
+                patch.objects[uid] = PatchedObject(entry.address, added=_remaining_items(entry, kube))
         if uids:
             saved.save(patch, output, files)
 

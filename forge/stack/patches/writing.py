@@ -5,7 +5,7 @@ them. So each write returns that ownership. The step then does not count as drif
 removes a field that its manifest has dropped.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
 from forge.errors import OperationFailed
@@ -13,6 +13,7 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
 from forge.stack.objects.handover import HELM_MANAGER
 from forge.stack.objects.string_data import without_quoted_object, without_quoted_secrets
+from forge.stack.patches.added_items import AddedItem
 from forge.stack.patches.dns_zones import keeping_own_zones, without_own_zones
 from forge.stack.patches.json_patch import Operation, first_failure, needed_operations
 from forge.stack.patches.overwrites import Overwrite, overwrites, patchable, restored
@@ -23,29 +24,38 @@ _REFUSED = "FG0735"
 """The server has judged a request, unlike one that got no answer or lacked a permission."""
 
 
-def preview(kube: Kube, live: Object, body: Any) -> Object:
-    """Return the object as the patch would leave it. Nothing is changed."""
-    change = _change(kube, body, live)
+def preview(kube: Kube, live: Object, body: Any, added: Collection[AddedItem]) -> Object:
+    """Return the object as the patch would leave it, given the record of its items. Nothing is changed."""
+    change = _change(kube, body, live, added)
     return _send(kube, live, change, dry_run=True) if change else live
 
 
-def pending_overwrites(kube: Kube, live: Object, body: Any) -> list[Overwrite]:
+def pending_overwrites(kube: Kube, live: Object, body: Any, added: Collection[AddedItem]) -> list[Overwrite]:
     """Return the fields of a live object that the patch would change."""
-    return _with_latest(kube, live, lambda now: _differences(now, preview(kube, now, body))) or []
+    return _with_latest(kube, live, lambda now: _differences(now, preview(kube, now, body, added))) or []
 
 
 def write_patch(
-    kube: Kube, live: Object, body: Any, on_change: Callable[[Object, list[Overwrite]], None]
+    kube: Kube,
+    live: Object,
+    body: Any,
+    added: Collection[AddedItem],
+    on_change: Callable[[Object, Object, list[Overwrite]], None],
 ) -> None:
-    """Patch an object. *on_change* gets the object and its changes before the write, and again after it."""
+    """Patch an object.
+
+    *on_change* gets the object, its patched form and the changes, before the write and again after it.
+    """
 
     def attempt(before: Object) -> tuple[Object, Object]:
-        expected = _differences(before, preview(kube, before, body))
-        on_change(before, expected)
+        previewed = preview(kube, before, body, added)
+        expected = _differences(before, previewed)
+        on_change(before, previewed, expected)
         if not expected:
             return before, before
-        after = _send(kube, before, _change(kube, body, before))
-        on_change(before, _differences(before, after))  # a dry run does not allocate a port, for example
+        after = _send(kube, before, _change(kube, body, before, added))
+        # A dry run does not allocate a port, for example.
+        on_change(before, after, _differences(before, after))
         return before, after
 
     if written := _with_latest(kube, live, attempt):
@@ -66,7 +76,7 @@ def write_originals(kube: Kube, live: Object, changes: Iterable[Overwrite]) -> N
         _return_ownership(kube, *written)
 
 
-def _change(kube: Kube, body: Any, live: Object) -> Any:
+def _change(kube: Kube, body: Any, live: Object, added: Collection[AddedItem]) -> Any:
     def dry_run(operation: Operation) -> Object | None:
         try:
             return _send(kube, live, [operation], dry_run=True)
@@ -75,7 +85,9 @@ def _change(kube: Kube, body: Any, live: Object) -> Any:
                 return None
             raise
 
-    return needed_operations(body, without_own_zones(live), dry_run) if isinstance(body, list) else body
+    if not isinstance(body, list):
+        return body
+    return needed_operations(body, without_own_zones(live), dry_run, added)
 
 
 def _differences(before: Object, after: Object) -> list[Overwrite]:

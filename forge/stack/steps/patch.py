@@ -21,6 +21,7 @@ from forge.stack.corefile import CONFIG_MAP
 from forge.stack.inputs import StepInput
 from forge.stack.objects.other_labs import other_lab, taken
 from forge.stack.patches import saved, status, tracking
+from forge.stack.patches.added_items import added_by
 from forge.stack.patches.json_patch import appends, mistake_in
 from forge.stack.patches.overwrites import Overwrite
 from forge.stack.patches.saved import PatchedObject, SavedPatch
@@ -117,17 +118,22 @@ class PatchStep(RunnableStep):
         task.intend((output,))
         others = saved.others_in(task.context.records().values(), task.cluster, output, task.files).values()
 
-        def save_originals(uid: str, before: Object, changes: list[Overwrite]) -> None:
+        def save_originals(uid: str, before: Object, after: Object, changes: list[Overwrite]) -> None:
             entry = patch.objects.setdefault(uid, PatchedObject(ObjectRef.of(before).address))
             entry.ceded = []
+            entry.added = added_by(self.patch, after)
             so_far = [one.objects[uid] for one in (patch, *others) if uid in one.objects]
             tracking.note_originals(entry, before, changes, so_far)
             saved.save(patch, output, task.files)
 
+        left = saved.load(saved.leftovers_of(task.cluster), task.files)
         for live in objects:
             if lab := other_lab(live, task.kube, task.context.owner):
                 raise taken(task.name, ObjectRef.of(live), lab)
-            write_patch(task.kube, live, self.patch, partial(save_originals, live["metadata"]["uid"]))
+            uid = live["metadata"]["uid"]
+            added = saved.added_to(uid, (patch, left, *others))
+            write_patch(task.kube, live, self.patch, added, partial(save_originals, uid))
+        tracking.inherit_leftovers(patch, task.cluster, task.files)
         return StepResult(outputs=(output,))
 
     def _await_objects(self, task: StepTask, patch: SavedPatch) -> list[Object]:
@@ -173,8 +179,14 @@ class PatchStep(RunnableStep):
             return list(map(ObjectRef.of, self._matches(view)))
         return view.resolve(self.resource, self.namespace)
 
-    def patch_previews(self, view: ObjectLookup, kube: Kube) -> Iterable[tuple[Object, Object]]:
-        return [(live, preview(kube, live, self.patch)) for live in self._matches(view)]
+    def patch_previews(
+        self, view: ObjectLookup, kube: Kube, patches: Iterable[StepOutput]
+    ) -> Iterable[tuple[Object, Object]]:
+        known = [saved.load(output, view.files) for output in patches]
+        return [
+            (live, preview(kube, live, self.patch, saved.added_to(live["metadata"]["uid"], known)))
+            for live in self._matches(view)
+        ]
 
     def patched_resource(self) -> str:
         return self.resource
