@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
+from forge.app import kubeconfig_files
 from forge.app.lab import LocatedLab, now
 from forge.app.live_services import with_replicas
 from forge.app.load_balancers import load_balancers
@@ -60,6 +61,8 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
     asked_at = now()
     early = begin_observing(state, factories.host)
     desired_state, host, config_error = _try_load(lab, system, state, note, factories)
+    if desired_state is not None:
+        _warn_about_kubeconfigs(lab, desired_state.spec.spec, note, is_up=bool(state and state.resources))
     if host is None or state is None:
         name = desired_state.environment if desired_state else state.owner.environment if state else ""
         rows = tuple(
@@ -150,6 +153,16 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
         balancers.result(),
         tuple(volumes_of_tests(state)),
     )
+
+
+def _warn_about_kubeconfigs(
+    lab: LocatedLab, spec: EnvironmentSpec, note: Callable[[str], None], *, is_up: bool
+) -> None:
+    if error := kubeconfig_files.rejection(lab, spec):
+        note(WarningNote(f"{error.what}: {error.why}; `up` will refuse to start"))
+    elif is_up:
+        for path in kubeconfig_files.missing(lab, spec):
+            note(WarningNote(f"the kubeconfig {path} is missing; `up` links it"))
 
 
 def _lapses(lab: LocatedLab, request: RunOptions) -> tuple[tuple[str, str], ...]:

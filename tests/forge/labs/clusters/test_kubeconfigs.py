@@ -110,6 +110,7 @@ def test_a_path_that_is_not_the_labs_is_refused_before_anything_is_created(proje
     before = (forge.folder / "old").lstat()
     assert why in said(forge("up", check=8))
     assert why in said(forge("plan"))
+    assert why in said(forge("status", check=None))
     assert (forge.folder / "old").lstat().st_ctime_ns == before.st_ctime_ns
     assert not (forge.folder / "build").exists()
     assert not (forge.folder / ".forge/clusters").exists()
