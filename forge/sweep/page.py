@@ -17,7 +17,7 @@ def opening_html(result: SweepResult, hold_s: float, complete: Callable[[str], s
     *complete* adds the flags that select the lab to the commands in a text.
     """
     parts = [f"<p><b>{_html(complete(line))}</b></p>" for line in findings(result, hold_s)]
-    parts.append(f"<table>{_HEADING}{''.join(_row(row, complete) for row in result.rows)}</table>")
+    parts.append(f"<table class=rows>{_HEADING}{''.join(_row(row, complete) for row in result.rows)}</table>")
     parts.append(f"<p>{_html(complete(reset_line(result.survey)))}</p>")
     parts.append("<details><summary>Requests outside the rows</summary><table><tr><th>When<th>Failed</tr>")
     for one in result.intervals:
@@ -31,8 +31,8 @@ def _row(row: Row, complete: Callable[[str], str]) -> str:
     if row.passes:
         style = "dim" if row.outcome is Outcome.SKIPPED else "ok"
     cells = [
-        f'<td style="white-space:nowrap">{escape(str(row.experiment))}',
-        f'<td class="{style}" style="white-space:nowrap">{escape(result_text(row))}',
+        f'<td class="whole">{escape(str(row.experiment))}',
+        f'<td class="{style} whole">{escape(result_text(row))}',
     ]
     for figure in (failed_text(row), latency_text(row.median_s), latency_text(row.slowest_s)):
         cells.append(f'<td class="n">{figure}')

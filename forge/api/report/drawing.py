@@ -17,7 +17,11 @@ h1{margin:0}h2{margin:2.5rem 0 .2rem}.dim{color:var(--dim)}.ok{color:var(--ok)}.
 table{border-collapse:collapse;margin:.8rem 0}
 td,th{padding:.25rem .8rem;text-align:left;border-bottom:1px solid var(--line)}
 td.n{text-align:right;font-variant-numeric:tabular-nums;white-space:nowrap}
-@media (max-width:600px){td,th{padding-inline:.3rem}td.n{white-space:normal}
+td.whole{white-space:nowrap}
+@media (max-width:600px){td,th{padding-inline:.3rem}td.n,td.whole{white-space:normal}
+.rows tbody{display:block}.rows tr{display:grid;grid-template-columns:repeat(3,minmax(0,1fr))}
+.rows tr>*{border:0;text-align:left;overflow-wrap:anywhere}.rows tr>:first-child{grid-column:1/3}
+.rows tr>:last-child{grid-column:1/4;border-bottom:1px solid var(--line)}
 table{display:block;overflow-x:auto}}
 svg{width:100%;background:var(--card);border:1px solid var(--line);border-radius:6px;margin:.6rem 0}
 svg text{font:11px system-ui,sans-serif;fill:currentColor}svg .time{fill:var(--dim);font-size:10px}

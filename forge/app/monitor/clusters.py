@@ -13,14 +13,14 @@ from functools import partial
 from forge.app.adapters import namespaces
 from forge.app.logs.pod_logs import stored_lines
 from forge.app.masker import Masker
+from forge.app.monitor.grace import Grace
 from forge.app.monitor.missing import MISSING, LabFiles, Missing, MissingWorkloads
 from forge.app.monitor.operands import other_verdicts
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
-from forge.app.readiness.single_look import Look, faults_ended_at, restores
+from forge.app.readiness.single_look import Look, acted_on_at, faults_ended_at, restores
 from forge.app.secrets import add_cluster_secrets, add_pod_values
 from forge.app.workloads import unless_refused
 from forge.frozen import Frozen
-from forge.plan.faults.reach import last_touched_at
 from forge.plan.faults.records import FaultTarget, TargetType
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
@@ -53,11 +53,6 @@ kind.
 LOG_LINES = 200
 _EVENTS = 20
 _PODS_WITH_EVENTS = 3
-_STARTING_S = 60.0
-"""The seconds for which a workload that is not ready is shown as starting rather than failing.
-
-They count from the creation of its newest pod, or from the last restore of a fault that touched it.
-"""
 _SECRETS_EVERY_S = 60.0
 _PREVIOUS = " (previous run)"
 
@@ -111,16 +106,16 @@ class ClusterReader:
         with self._masker.learning() as known:
             for one in objects:
                 add_pod_values(known, one["spec"].get("template", one))
-        restored = restores(state)
+        grace = Grace(self._name, look.at, restores(state), acted_on_at(state, Key("cluster", self._name)))
         others = other_verdicts(self._adapters, state, self._name, desired, look)
         found: tuple[Workload, ...] = ()
         for one in objects:
             ref = ObjectRef.of(one)
             its_pods = pods.get(ref.identity[1:], ())
             targets = [workload_id(self._name, ObjectRef.of(part)) for part in (one, *its_pods)]
-            restored_at = last_touched_at(restored, self._name, targets)
-            verdict = others.pop(ref, None) or Look(look.at, restored_at).judge(program_of(one, its_pods))
-            found += (_workload(one, its_pods, verdict, look.at, restored_at),)
+            own_look = Look(look.at, grace.restored_at(targets))
+            verdict = others.pop(ref, None) or own_look.judge(program_of(one, its_pods))
+            found += (_workload(one, its_pods, verdict, is_new=grace.covers((one, *its_pods), targets)),)
         services = _list(kube, "services", spaces)
         balancers = [one for service in services for one in _load_balancer(self._name, service, all_pods)]
         self._balancers.update(one.ref for one in balancers)
@@ -134,10 +129,11 @@ class ClusterReader:
             found += (_missing_workload(ref, missing),)
             others.pop(ref, None)
         found += tuple(balancers)
-        is_new = state.last_operation is not None and look.at - state.last_operation.at < _STARTING_S
         for ref, verdict in others.items():
             if verdict.reason:
-                health = ItemHealth.STARTING if is_new and not verdict.is_down else ItemHealth.FAILING
+                live = None if verdict.is_down else unless_refused(partial(kube.get, *ref.address))
+                is_new = live is not None and grace.covers([live], [workload_id(self._name, ref)])
+                health = ItemHealth.STARTING if is_new else ItemHealth.FAILING
                 found += (Workload(ref, health, verdict.state.value, verdict.reason),)
             elif verdict.remark and not verdict.is_judged:
                 found += (Workload(ref, ItemHealth.UNKNOWN, verdict.state.value, verdict.remark),)
@@ -316,9 +312,7 @@ def _by_owner(pods: Iterable[Object]) -> dict[tuple[str, ...], list[Object]]:
     return groups
 
 
-def _workload(
-    one: Object, pods: Sequence[Object], verdict: Verdict, now: float, restored_at: float
-) -> Workload:
+def _workload(one: Object, pods: Sequence[Object], verdict: Verdict, *, is_new: bool) -> Workload:
     ref, status = ObjectRef.of(one), one.get("status") or {}
     state, reason = readiness(one) if one["metadata"].get("deletionTimestamp") else readiness_of(verdict)
     wanted = status.get("desiredNumberScheduled", one["spec"].get("replicas", 1))
@@ -333,8 +327,8 @@ def _workload(
         return Workload(ref, ItemHealth.UNKNOWN, summary, reason)
     if state.is_ok or status.get("phase") == "Succeeded":
         return Workload(ref, ItemHealth.HEALTHY if wanted else ItemHealth.STOPPED, summary, reason)
-    is_new = ref.kind == "Job" or now - max(restored_at, *map(_created, (one, *pods))) < _STARTING_S
-    health = ItemHealth.STARTING if is_new and state is Readiness.WAITING else ItemHealth.FAILING
+    may_start = is_new or ref.kind == "Job"
+    health = ItemHealth.STARTING if may_start and state is Readiness.WAITING else ItemHealth.FAILING
     return Workload(ref, health, summary, reason)
 
 

@@ -194,8 +194,12 @@ def _recorded_verdict(found: LabObservations, key: Key) -> Verdict | None:
     if record is None:
         return ItemHealth.ABSENT, "not created", ""
     if record.stopped:
-        return ItemHealth.STOPPED, "stopped", ""
+        return ItemHealth.STOPPED, _halted(found.state, key), ""
     return None
+
+
+def _halted(state: State, key: Key) -> str:
+    return "paused" if state.suspension and key in state.suspension.frozen else "stopped"
 
 
 def _cluster(found: LabObservations, name: str, result: Result[tuple[Workload, ...]]) -> Verdict:
@@ -218,7 +222,8 @@ def _workloads(found: LabObservations, cluster: Item, live: tuple[Workload, ...]
     unseen = ItemHealth.UNKNOWN, "unknown", "its cluster has not answered"
     record = found.state.resources.get(Key("cluster", cluster.name))
     if record and record.stopped:
-        unseen = ItemHealth.STOPPED, "stopped", "its cluster is stopped"
+        halted = _halted(found.state, record.key)
+        unseen = ItemHealth.STOPPED, halted, f"its cluster is {halted}"
     workloads = {}
     if live is None:
         for ref in recorded_workloads(found.state, cluster.name):

@@ -114,7 +114,10 @@ def events(
     log: Sequence[Activity], changes: Iterable[TimelineEntry], item_id: str, mask: Callable[[str], str]
 ) -> tuple[ItemEvent, ...]:
     """Return a service's or link's latest events, newest first: Forge's actions, and observed failures."""
-    found = [ItemEvent(c.at, mask(c.detail) or c.text, warning=True) for c in changes if c.item == item_id]
+    found = []
+    for change in (one for one in changes if one.item == item_id):
+        text = "; ".join(filter(None, (change.text, mask(change.detail))))
+        found.append(ItemEvent(change.at, text, warning=True))
     for entry in log:
         if _is_network_fault_of(entry.subject, item_id) and entry.type in ("fault", "restore"):
             found.append(ItemEvent(entry.at, entry.text or f"fault {entry.subject} restored"))

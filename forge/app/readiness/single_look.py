@@ -3,12 +3,14 @@
 `status`, `stack status` and the web page do this.
 """
 
+from collections.abc import Iterable
 from pathlib import Path
 
 from forge.app.readiness.waits import configured_uptime_s
 from forge.frozen import Frozen
 from forge.plan.readiness.states import Program, Verdict, judge
-from forge.state.activity import ActivityLog
+from forge.plan.values import Key
+from forge.state.activity import Activity, ActivityLog
 from forge.state.model import State
 
 
@@ -43,5 +45,14 @@ def faults_ended_at(state: State) -> float:
 
 def restores(state: State) -> dict[str, float]:
     """Return the Unix time at which each of the lab's faults was last restored, by its name."""
-    entries = ActivityLog(Path(state.home)).read() if state.home else ()
-    return {entry.subject: entry.at for entry in entries if entry.type == "restore"}
+    return {entry.subject: entry.at for entry in _activity(state) if entry.type == "restore"}
+
+
+def acted_on_at(state: State, key: Key) -> float:
+    """Return the Unix time at which a command last created, started or changed a resource, or 0."""
+    actions = (entry for entry in _activity(state) if (entry.type, entry.subject) == ("action", str(key)))
+    return max((entry.at for entry in actions), default=0.0)
+
+
+def _activity(state: State) -> Iterable[Activity]:
+    return ActivityLog(Path(state.home)).read() if state.home else ()

@@ -1,7 +1,7 @@
 // The side panel: the selected item, or the whole lab.
 
 import { byId, html, icon, render, withCode } from "./dom.js";
-import { clock, nameWithKind, summary } from "./text.js";
+import { clock, healthWord, nameWithKind, summary } from "./text.js";
 
 const LISTED = 30;
 
@@ -49,7 +49,7 @@ function itemPanel(view, item, heldLog) {
       html("small", {}, [kindOf(item), item.parent].filter(Boolean).join(" in ")),
       html("h2", {}, item.name),
       html("button", { class: "quiet", "data-select": "", "aria-label": "Close the details" }, icon("close")),
-      html("span", { class: `pill is-${item.health}` }, icon(item.health), [...new Set([item.health, item.summary])].join(" · ")),
+      html("span", { class: `pill is-${item.health}` }, icon(item.health), [...new Set([healthWord(item.health, view.lab.phase), item.summary])].join(" · ")),
       item.reason && html("p", {}, withCode(item.reason)),
       item.is_old && html("p", { class: "note" }, "This is from an earlier check. None can run now, as during a command."),
     ),
@@ -66,7 +66,7 @@ function itemPanel(view, item, heldLog) {
 }
 
 // A service's network faults come after its log. Every Restore comes before it.
-function faults({ offers, choices, running, disconnected, failure, copied }, group = 0) {
+function faults({ lab, offers, choices, running, disconnected, failure, copied }, group = 0) {
   const shown = offers?.[group];
   const failed = failure?.group === group;
   const choice = ({ name, label, values }) =>
@@ -80,6 +80,7 @@ function faults({ offers, choices, running, disconnected, failure, copied }, gro
         values.map(([value, text]) => html("option", { value, "data-key": value, selected: value === choices[name] && "" }, text)),
       ),
     );
+  const isWaiting = (command) => lab.run && (lab.run.since === running.get(command) || !/^(fault|restore)/.test(lab.run.command));
   const offer = ({ action, label, command }) =>
     html(
       "div",
@@ -93,7 +94,7 @@ function faults({ offers, choices, running, disconnected, failure, copied }, gro
           "aria-disabled": (running.has(command) || Boolean(disconnected)) && "true",
           "aria-description": command,
         },
-        running.has(command) ? "Working…" : label,
+        running.has(command) ? (isWaiting(command) ? "Waiting…" : "Working…") : label,
       ),
       html("code", {}, command),
       copied?.command === command && html("small", {}, copied.text),
@@ -142,7 +143,7 @@ function marked(line, search) {
 }
 
 const event = ({ at, text, warning }) =>
-  html("li", {}, html("time", {}, at ? clock(at) : ""), html("span", {}, warning && [icon("failing"), " "], text));
+  html("li", {}, html("time", {}, at ? clock(at) : ""), html("span", {}, warning && [icon("failing"), " "], withCode(text)));
 
 const section = (title, content, aside) =>
   content && html("section", { "data-key": title }, html("h3", {}, title, aside && html("small", {}, aside)), content);

@@ -4,7 +4,7 @@ import { Poller, request, takeToken } from "./client.js";
 import { byId, html, icon, keepingFocus, moveFocus, render, withCode } from "./dom.js";
 import { drawInspector } from "./inspector.js";
 import { drawMap } from "./map.js";
-import { count } from "./text.js";
+import { count, healthWord } from "./text.js";
 import { drawRun, drawTimeline } from "./timeline.js";
 import { drawWires } from "./wires.js";
 
@@ -26,7 +26,8 @@ const view = {
   offers: null,
   choices: {},
   hasNewChoices: false, // `offers` are still those of the earlier choices
-  running: new Set(), // the commands that the page has started, and that have not ended
+  running: new Map(), // the page's unfinished commands, each with the start time of the run that it waits for
+  awaitsRestore: false, // a fault was just injected, and its Restore is yet to be scrolled into view
   failure: null,
   copied: null, // the command that was just copied, and whether that worked
 };
@@ -71,6 +72,11 @@ function draw() {
 function show(change) {
   Object.assign(view, change);
   if (view.lab) keepingFocus(() => drawInspector(view));
+  const restore = view.awaitsRestore && byId("inspector").querySelector(".restore");
+  if (restore) {
+    view.awaitsRestore = false;
+    restore.scrollIntoView({ block: "nearest" });
+  }
 }
 
 function notice({ health = "failing", title, text, excerpt }) {
@@ -83,11 +89,11 @@ function notice({ health = "failing", title, text, excerpt }) {
   );
 }
 
-function drawHeader({ name, items, faults }) {
+function drawHeader({ name, phase, items, faults }) {
   const shown = items.filter((item) => !item.system || view.showSystem || item.health === "failing");
   const parts = shown.filter((item) => item.kind !== "link");
   const drifted = shown.filter((item) => item.drift.length).length;
-  const total = (health, number, text = `${number} ${health}`) =>
+  const total = (health, number, text = `${number} ${healthWord(health, phase)}`) =>
     number > 0 && html("span", { class: `pill is-${health}`, "data-key": health }, icon(health), text);
   document.title = `${name} · Forge`;
   byId("name").textContent = name;
@@ -107,7 +113,7 @@ function followLog(change, delayMs = 0) {
 
 function select(id, isMerged = false) {
   const kind = view.lab?.items.find((item) => item.id === id)?.kind;
-  Object.assign(view, { selected: id, details: null, log: null, offers: null, choices: {}, failure: null });
+  Object.assign(view, { selected: id, details: null, log: null, offers: null, choices: {}, failure: null, awaitsRestore: false });
   sessionStorage.setItem("selected", id);
   details.follow(id ? { id } : null);
   view.logQuery = isMerged ? { merged: 1 } : { id };
@@ -128,13 +134,14 @@ async function act(action) {
   // A server that does not answer would run the command whenever it wakes.
   if (view.disconnected || view.running.has(shown)) return;
   const [id, choices] = [view.selected, { ...view.choices }];
-  view.running.add(shown);
+  view.running.set(shown, view.lab.run?.since);
   show({ failure: null });
   try {
     const current = view.hasNewChoices ? JSON.parse(await request("offers", { id, ...choices })) : view.offers;
     const { command = "" } = current.flatMap((one) => one.offers).find(isWanted) ?? {};
     await request("fault", {}, { id, choices, command });
     announce(`Done: ${command}`);
+    view.awaitsRestore = id === view.selected && !action.startsWith("restore");
   } catch (error) {
     const text = error.status ? error.message : "The server did not answer, so the command may or may not have run.";
     const isShown = id === view.selected;
@@ -174,6 +181,8 @@ function setTheme(theme) {
 document.addEventListener("click", ({ target }) => {
   const { select: id, action, copy } = target.closest("[data-select], [data-action], [data-copy]")?.dataset ?? {};
   if (id !== undefined) select(id);
+  // On a phone, the details are below the map.
+  if (id && byId("inspector").offsetLeft === 0) byId("inspector").scrollIntoView();
   if (action) act(action);
   if (copy) navigator.clipboard.writeText(copy).then(() => confirmCopy(copy, "Copied"), () => confirmCopy(copy, "Not copied"));
 });

@@ -15,6 +15,8 @@ export function duration(seconds) {
 
 export const count = (number, noun) => `${number} ${noun}${number === 1 ? "" : "s"}`;
 
+export const healthWord = (health, phase) => (health === "stopped" && phase === "suspended" ? "paused" : health);
+
 export const summary = (item) => (item.is_old ? `${item.summary} (old)` : item.summary);
 
 const USUAL_KINDS = new Set(["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job"]);

@@ -4,6 +4,7 @@ import { byId, html, icon, render, svg } from "./dom.js";
 
 const ALL_LABELLED = 8; // with more links than these, only faulted and selected ones have a label
 const ALL_NEEDS_DRAWN = 20; // with more dependencies than these, only those of the selected card are drawn
+const LANE_GAP = 6; // between a card and a wire that passes it
 const LABEL_POSITIONS = [0.5, 0.38, 0.62, 0.28, 0.72, 0.2, 0.8];
 
 export function drawWires(view) {
@@ -48,20 +49,37 @@ function findPorts() {
   const stage = byId("stage").getBoundingClientRect();
   const band = byId("network").getBoundingClientRect();
   const ports = new Map();
-  for (const card of byId("stage").querySelectorAll(".card")) {
-    const box = card.getBoundingClientRect();
-    const isUpper = box.top < band.top;
-    const members = [...card.querySelectorAll(card.matches(".group") ? ".tile" : ".head")].map((one) => one.dataset.key);
-    const port = {
-      id: card.matches(".group") ? "" : members[0],
-      x: Math.round(box.left + box.width / 2 - stage.left),
-      y: Math.round((isUpper ? band.top : band.bottom) - stage.top),
-      cardY: Math.round((isUpper ? box.bottom : box.top) - stage.top),
-      inward: isUpper ? band.height : -band.height,
-    };
-    for (const id of members) ports.set(id, port);
+  for (const [bank, isUpper] of [[byId("upper"), true], [byId("lower"), false]]) {
+    const cards = [...bank.querySelectorAll(".card")];
+    const boxes = cards.map((card) => card.getBoundingClientRect());
+    const taken = [];
+    for (const [index, card] of cards.entries()) {
+      const box = boxes[index];
+      const middle = box.left + box.width / 2;
+      const inTheWay = boxes.filter((other) => (isUpper ? other.top >= box.bottom : other.bottom <= box.top));
+      const x = inTheWay.length ? freeLane(middle, inTheWay, taken, band) : middle;
+      taken.push(x);
+      const members = [...card.querySelectorAll(card.matches(".group") ? ".tile" : ".head")].map((one) => one.dataset.key);
+      const port = {
+        id: card.matches(".group") ? "" : members[0],
+        x: Math.round(x - stage.left),
+        y: Math.round((isUpper ? band.top : band.bottom) - stage.top),
+        cardX: Math.round(middle - stage.left),
+        cardY: Math.round((isUpper ? box.bottom : box.top) - stage.top),
+        inward: isUpper ? band.height : -band.height,
+      };
+      for (const id of members) ports.set(id, port);
+    }
   }
   return ports;
+}
+
+// Where cards wrap, one in a far row reaches the network beside the nearer cards, on a lane that no other uses.
+function freeLane(middle, inTheWay, taken, band) {
+  const lanes = inTheWay.flatMap((box) => [box.left - LANE_GAP, box.right + LANE_GAP]);
+  const open = lanes.filter((x) => inTheWay.every((box) => x < box.left || x > box.right));
+  const cost = (x) => Math.abs(x - middle) + band.width * taken.filter((other) => Math.abs(other - x) < 2 * LANE_GAP).length;
+  return open.toSorted((a, b) => cost(a) - cost(b))[0];
 }
 
 // The points of a cubic Bézier curve. shift moves its ends off the ports; nth separates curves of one pair.
@@ -101,20 +119,26 @@ function wire({ link, points }, isFaint, isSelected) {
   );
 }
 
-function plug({ x, y, cardY }, item) {
+function plug({ x, y, cardX, cardY }, item) {
   if (item && !item.attached) return null;
-  const middle = (y + cardY) / 2;
+  const bend = cardY + Math.sign(y - cardY) * Math.min(LANE_GAP, Math.abs(y - cardY) / 2);
+  const middle = x === cardX ? (y + cardY) / 2 : bend;
   return svg(
     "g",
     { class: `plug is-${item?.health}${item?.isolated ? " cut" : ""}` },
-    svg("path", { d: item?.isolated ? `M${x - 5} ${middle - 5}l10 10m0 -10l-10 10` : `M${x} ${cardY}V${y}` }),
+    (x !== cardX || !item?.isolated) && svg("path", { d: `M${cardX} ${cardY}V${bend}H${x}V${y}` }),
+    item?.isolated && svg("path", { d: `M${cardX - 5} ${middle - 5}l10 10m0 -10l-10 10` }),
     svg("circle", { cx: x, cy: y, r: 4.5 }),
   );
 }
 
 // Put each label at the first free place on its curve. The inspector lists the links that get none.
 function labels(routes, selected) {
-  const taken = [];
+  const stage = byId("stage").getBoundingClientRect();
+  const taken = [...byId("network").children].map((text) => {
+    const { left, top, width, height } = text.getBoundingClientRect();
+    return { x: left + width / 2 - stage.left, y: top + height / 2 - stage.top, width };
+  });
   return routes.map(({ link, points }) => {
     const width = link.summary.length * 7 + 36;
     const isFree = ([x, y]) => taken.every((t) => Math.abs(t.x - x) > (t.width + width) / 2 || Math.abs(t.y - y) > 24);

@@ -230,6 +230,7 @@ def test_a_timed_network_fault_marks_its_target_and_has_its_restore_above_the_lo
     tab.sees("#totals", "1 fault")
     tab.sees("#timeline .is-faulted", "min left")
     tab.misses("[aria-disabled]")
+    tab.until("document.querySelector('.restore')?.getBoundingClientRect().top >= inspector.offsetTop - 1")
     tab.click('[data-key="Faults"] .restore')
     tab.misses("#totals .is-faulted")
     tab.misses("[aria-disabled]")
@@ -255,6 +256,7 @@ def test_no_name_is_cut(scene, width):
     try:
         scene.tab.sees(item(f"east/default/service/{name}"))
         assert scene.tab.value("document.querySelector('.entry > span').offsetWidth") > 170
+        assert scene.tab.value("map.scrollWidth <= map.clientWidth")
         spans = "[...document.querySelectorAll('#map .tile > span')]"
         assert scene.tab.value(
             f"{spans}.every(one => one.clientWidth > 20 && one.scrollWidth <= one.clientWidth)"

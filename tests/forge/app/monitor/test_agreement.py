@@ -3,13 +3,16 @@
 import json
 import os
 import signal
+import time
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
-from kubernetes.client import AppsV1Api, CoreV1Api
+from kubernetes.client import AppsV1Api, CoreV1Api, CustomObjectsApi
 
 from forge.api import open_lab
 from forge.app.lab import LabOptions, find
+from forge.app.monitor.grace import Grace
 from forge.plan.faults.reach import has_touched
 from tests.forge.kit.sweeps import embedded_lab
 from tests.kit.eventually import eventually
@@ -20,7 +23,20 @@ pytestmark = pytest.mark.slow
 SERVE = ["python3", "-m", "http.server", "8000"]
 WEB = "east/default/deployment/web"
 SCAFFOLD = "east/default/deployment/scaffold"
-BALANCER = """
+ALERT = "east/default/alert/one"
+OBJECTS = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: alerts.example.org}
+spec:
+  group: example.org
+  scope: Namespaced
+  names: {plural: alerts, kind: Alert}
+  versions:
+    - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+---
+{apiVersion: example.org/v1, kind: Alert, metadata: {name: one}, spec: {size: 1}}
+---
 {apiVersion: v1, kind: Service, metadata: {name: public}, spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 8000}]}}
 """
 
@@ -46,7 +62,7 @@ def scene(tmp_path_factory):
         "services": [{"name": "db", **server}, {"name": "app", **server}],
     }
     with (
-        embedded_lab(tmp_path_factory.mktemp("lab"), spec, {"balancer.yaml": BALANCER}) as forge,
+        embedded_lab(tmp_path_factory.mktemp("lab"), spec, {"balancer.yaml": OBJECTS}) as forge,
         pytest.MonkeyPatch.context() as patch,
     ):
         forge("up")
@@ -220,6 +236,42 @@ def test_a_restore_gives_its_grace_only_to_what_the_fault_touched(fault, is_touc
     assert has_touched(fault, "east", [WEB]) is is_touched
 
 
+def test_a_failing_custom_resource_stays_red_until_a_command_changes_it(scene, monkeypatch):
+    forge, lab, monitor = scene
+    objects, file = CustomObjectsApi(lab.kube("east")), forge.folder / "balancer.yaml"
+
+    def report(status):
+        body = {"status": {"conditions": [{"type": "Ready", "status": status, "message": "no route"}]}}
+        objects.patch_namespaced_custom_object(
+            "example.org", "v1", "default", "alerts", "one", body, field_manager="alerts"
+        )
+
+    def health_when_not_ready():
+        report("False")
+        try:
+            with closing(lab.monitor()) as page:
+                return eventually(lambda: page.snapshot().item(ALERT)).health
+        finally:
+            report("True")
+
+    # The grace is shortened so that it covers only what happens from now on. Kubernetes has whole seconds.
+    began_at = int(time.time()) + 1
+    eventually(lambda: time.time() >= began_at)
+    covers = Grace.covers
+    monkeypatch.setattr(
+        Grace, "covers", lambda self, *args: covers(replace(self, now=began_at + 59.5), *args)
+    )
+    forge("fault", "stop", "db")
+    forge("fault", "restore", "--all")
+    file.write_text(OBJECTS.replace("{name: public}", "{name: public, labels: {edited: one}}"))
+    forge("up")
+    assert health_when_not_ready() == "failing"
+    file.write_text(OBJECTS.replace("size: 1", "size: 2"))
+    forge("up")
+    assert health_when_not_ready() == "starting"
+    eventually(monitor.snapshot, is_all_well, 60)
+
+
 def test_both_show_a_dead_forward(scene):
     forge, lab, monitor = scene
     (forward,) = (row for row in lab.status().rows if row.key.kind == "forward")
@@ -233,7 +285,7 @@ def test_both_show_a_dead_forward(scene):
 @pytest.mark.long
 def test_the_workload_of_a_restored_cluster_is_starting(scene, monkeypatch):
     forge, _, monitor = scene
-    monkeypatch.setattr("forge.app.monitor.clusters._created", lambda _: 0.0)
+    monkeypatch.setattr("forge.app.monitor.grace._written_at", lambda _: 0.0)
     forge("fault", "stop", "east")
     forge("fault", "restore", "--all")
     seen = set()
