@@ -22,7 +22,7 @@ unexport PYTHONDONTWRITEBYTECODE
 unexport PYTHONUNBUFFERED
 
 .DEFAULT_GOAL := help
-.PHONY: no-python help lab lab-down image lock compiled test-tools real-tools test test-slow test-real test-readme test-oldest test-floors test-compiled test-long test-real-long coverage mutants lint docs site format bench bench-edge oracle clean
+.PHONY: no-python help lab lab-down image lock compiled test-tools real-tools test test-slow test-real test-grid-kind test-readme test-oldest test-floors test-compiled test-long test-real-long coverage mutants lint docs site format bench bench-edge oracle clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -113,6 +113,8 @@ real-tools: $(TOOLS) ## install Docker, kind, Kubernetes, helm and llama.cpp for
 
 test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm, llama.cpp and KIND (as root)
 	$(ISOLATED) $(PARALLEL) --modules-marked=docker,kind,apiserver,llama -m '($(REAL)) and not long' --ignore=$(GRID_LAB)
+
+test-grid-kind: real-tools ## prove the failover of the grid-edge lab on three KIND clusters (as root)
 	$(ISOLATED) -m 'not long' $(GRID_LAB)
 
 test-readme: real-tools ## follow the README as another user, on the newest versions that we declare (as root)

@@ -16,7 +16,7 @@ from tests.plugins import spread
 
 pytestmark = pytest.mark.needs("make")
 
-IN_CI = ("test", "test-slow", "test-real")
+IN_CI = ("test", "test-slow", "test-real", "test-grid-kind")
 
 
 def pytest_runs(*targets):

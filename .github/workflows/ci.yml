@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test, slow, oldest, real]
+        stage: [lint, test, slow, oldest, real, grid-kind]
     with:
       stage: ${{ matrix.stage }}
   nightly:

@@ -9,7 +9,7 @@ jobs:
     uses: ./.github/workflows/stage.yml
     strategy:
       matrix:
-        stage: [lint, test, slow, oldest, real]
+        stage: [lint, test, slow, oldest, real, grid-kind]
     with:
       stage: ${{ matrix.stage }}
   long:

@@ -73,7 +73,7 @@ def test_the_first_lab_guide(user):
 
 
 @pytest.mark.parametrize(
-    "name", ["boundary", *(pytest.param(name, marks=pytest.mark.long) for name in LONG_SCENARIOS)]
+    "name", ["boundary", "failover", *(pytest.param(name, marks=pytest.mark.long) for name in LONG_SCENARIOS)]
 )
 def test_scenario_passes(user, name):
     user(f"grid-e2e run --config forge.yaml --only {name}")

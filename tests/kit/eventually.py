@@ -4,13 +4,21 @@ import asyncio
 import inspect
 import time
 
+_LONGEST_PAUSE_S = 0.5
+
 
 def eventually(look, passes=bool, within_s=60.0):
-    """Poll `look` until its result passes, and return it. On timeout, fail with the last result."""
-    deadline = time.monotonic() + within_s
+    """Poll `look` until its result passes, and return it. On timeout, fail with the last result.
+
+    The pause grows with the wait, and with the cost of a look, so that a command which runs in it leaves the
+    CPU to the programs that the test waits for.
+    """
+    began_at = looked_at = time.monotonic()
     while not passes(seen := look()):
-        assert time.monotonic() < deadline, f"not in {within_s} s; the last look was {seen!r}"
-        time.sleep(0.01)
+        now = time.monotonic()
+        assert now < began_at + within_s, f"not in {within_s} s; the last look was {seen!r}"
+        time.sleep(min(_LONGEST_PAUSE_S, max(0.01, now - looked_at, (now - began_at) / 20)))
+        looked_at = time.monotonic()
     return seen
 
 
