@@ -175,11 +175,8 @@ def _options(args: argparse.Namespace) -> SiteOptions:
     providers: dict[str, tuple[str, str]] = {}
     for model, url in args.model or ():
         name = re.sub(r"[^a-z0-9]+", "-", model.lower())[:50].strip("-") or "model"
-        if name in providers:
-            raise AdminError(
-                f"two --model options would share the InferenceProvider {name}; add one to values.yaml"
-            )
-        providers[name] = model, url
+        numbered = (f"{name}-{number}" for number in range(2, len(providers) + 2))
+        providers[next(each for each in (name, *numbered) if each not in providers)] = model, url
     return SiteOptions(args.region or "", providers, args.hostname, args.cert_manager, _host_options(args))
 
 

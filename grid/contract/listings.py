@@ -4,6 +4,7 @@ A vendor bills the name that it is sent, and clients may know the model by anoth
 both choose a model's entry here, so that they agree on its price.
 """
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -22,7 +23,11 @@ AZURE: Final = "azure"
 """The vendor whose customers name their deployments freely, so that a name does not show the model."""
 
 _REPORT_COSTS: Final = frozenset(("openrouter", "perplexity", "x-ai"))
-_REGIONAL_MARKUP: Final = Decimal("1.1")
+REGIONAL_MARKUP: Final = Decimal("1.1")
+# Vertex's regional hosts add 10 % for the generally available Gemini 3 and later, and for Claude since 4.5.
+_WITH_VERTEX_MARKUP: Final = re.compile(
+    r"gemini-([3-9]|helium)(?!.*preview)|claude-((haiku|sonnet|opus)-(4-[5-9]|[5-9])|fable|mythos)"
+)
 # OpenAI's regional hosts add 10 % for models released since 2026-03-05. The package has no release dates, so
 # these are the IDs of its older models.
 _WITHOUT_REGIONAL_MARKUP: Final = frozenset(
@@ -79,7 +84,7 @@ class TypedPrices(Protocol):
 def find_listing(vendor: str, names: Sequence[str], *, is_regional: bool = False) -> Listing | None:
     """Return the entry of *vendor* (if empty, the maker) for the first of the model *names* that has one.
 
-    *is_regional* is True at one of OpenAI's regional hosts.
+    *is_regional* is True at a regional host of OpenAI or Vertex.
     """
     from genai_prices.data_snapshot import get_snapshot
 
@@ -88,11 +93,22 @@ def find_listing(vendor: str, names: Sequence[str], *, is_regional: bool = False
         for spelling in (name, name.removeprefix("models/")):
             with suppress(LookupError):
                 seller, info = get_snapshot().find_provider_model(spelling, None, vendor or None, None)
-                costs_more = is_regional and info.id not in _WITHOUT_REGIONAL_MARKUP
+                costs_more = is_regional and _has_regional_markup(seller.id, info.id)
                 return Listing(
-                    seller.id, info.id, seller, info, _REGIONAL_MARKUP if costs_more else Decimal(1)
+                    seller.id, info.id, seller, info, REGIONAL_MARKUP if costs_more else Decimal(1)
                 )
     return None
+
+
+def _has_regional_markup(vendor: str, model: str) -> bool:
+    if vendor == "openai":
+        return model not in _WITHOUT_REGIONAL_MARKUP
+    return _WITH_VERTEX_MARKUP.match(model) is not None
+
+
+def reports_costs(vendor: str, url: str = "") -> bool:
+    """Return whether an API's answers are known to say what it bills, so that a cost of 0 means free."""
+    return vendor in _REPORT_COSTS or url.startswith("https://api.deepinfra.com/")  # the package lacks it
 
 
 def bills_by_name(vendor: str, name: str) -> bool:
@@ -130,9 +146,9 @@ def lacks_cache_price(vendor: str, typed: TypedPrices) -> bool:
 
     Vendors' discounts run from half to a fortieth of the input price, so no ratio can stand in for it.
     """
-    if not vendor or vendor in _REPORT_COSTS or typed.cache_read_price is not None:
+    if not vendor or reports_costs(vendor) or typed.cache_read_price is not None:
         return False
-    return bool(typed.input_price and typed.output_price) and _lists_cache_rates(vendor)
+    return bool(typed.input_price and typed.output_price) and lists_cache_rates(vendor)
 
 
 def price_tables(info: ModelInfo) -> list[ModelPrice]:
@@ -142,7 +158,8 @@ def price_tables(info: ModelInfo) -> list[ModelPrice]:
 
 
 @lru_cache(maxsize=128)
-def _lists_cache_rates(vendor: str) -> bool:
+def lists_cache_rates(vendor: str) -> bool:
+    """Return whether any of the vendor's listed models has a price for cache reads."""
     from genai_prices.data_snapshot import get_snapshot
 
     for info in get_snapshot().find_provider(None, vendor, None).models:

@@ -1,7 +1,7 @@
 """API versions, ConfigMap names, labels and annotations that overlay consumers depend on."""
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 GROUP = "grid.praxis-proxy.io"
 CRD_VERSION = "v1alpha1"
@@ -57,9 +57,22 @@ def limited_name(tenant: str) -> str:
     return tenant.encode().lower().decode() if "@" in tenant else tenant
 
 
+def entry_name(names: Container[str], tenant: str) -> str | None:
+    """Return the name of *tenant*'s entry among *names*: its exact spelling, else `limited_name`, or None."""
+    if tenant in names:
+        return tenant
+    folded = limited_name(tenant)
+    return folded if folded in names else None
+
+
 def site_cluster(site: str) -> str:
     """Return the name of the gateways' upstream cluster that a site's own servers share by default."""
     return f"gateway-{site}"
+
+
+def backend_cluster(provider: str) -> str:
+    """Return the name of a provider's cluster in its provider gateway."""
+    return f"backend-{provider}"
 
 
 def api_cluster(site: str, provider: str, sites: Iterable[str]) -> str:

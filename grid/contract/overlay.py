@@ -98,10 +98,10 @@ class Candidate:
         learned_concurrency: The same number as estimated from the provider's metrics, or 0 if unknown.
         overflow: True if only its load closed the candidate to new sessions, so it may still take them when
             the open candidates are busier.
-        former_cluster: For a paid API with an upstream cluster of its own, the site's shared cluster, whose
+        former_cluster: For a paid API or a model's later server, the site's shared cluster, whose
             prices and caps it inherits.
         api_clusters: The clusters of the paid APIs for the same model whose `former_cluster` is this
-            candidate's cluster.
+            own server's cluster or `former_cluster`.
         listed_cluster: The overlay's `cluster`, if an edge has put `former_cluster` in its place. Never
             stored.
     """

@@ -22,7 +22,7 @@ class Prices(Struct, frozen=True, omit_defaults=True):
     Attributes:
         vendor: The ID in `genai-prices` of the vendor at the provider's endpoint, whose rates complete them.
         prefers_listing: True if they apply only where the vendor does not list the model.
-        is_regional: True at one of OpenAI's regional hosts, where listed rates may be higher.
+        is_regional: True at a regional host of OpenAI or Vertex, where listed rates may be higher.
     """
 
     model: _Name

@@ -162,33 +162,36 @@ class EdgeCap(msgspec.Struct, frozen=True, kw_only=True, order=True):
 class LimitReport(msgspec.Struct, frozen=True, kw_only=True):
     """A gateway's report of the reasons why its spending limits may not apply.
 
-    The first two lists have at most 20 entries.
+    Each list of messages has at most 20 entries.
 
     Attributes:
         unpriced: The models that tenants can use without a price.
         idle_caps: A message for each spending cap that matches no route, and so never applies.
         caps: The gateway's own caps on upstreams.
+        problems: A message for each limit or key that needs the operator, such as an abandoned one.
+        differences: A message for each limit on which the files of gateways with shared keys differ.
     """
 
     unpriced: tuple[str, ...] = ()
     idle_caps: tuple[str, ...] = ()
     caps: tuple[EdgeCap, ...] = ()
+    problems: tuple[str, ...] = ()
+    differences: tuple[str, ...] = ()
 
 
 def merge_limits(reports: Sequence[LimitReport]) -> LimitReport:
     """Combine the spending limit reports of several listeners, workers or replicas into one report."""
-    unpriced: set[str] = set()
-    idle_caps: set[str] = set()
-    caps: set[EdgeCap] = set()
-    for report in reports:
-        unpriced.update(report.unpriced)
-        idle_caps.update(report.idle_caps)
-        caps.update(report.caps)
     return LimitReport(
-        unpriced=tuple(sorted(unpriced)[:_MAX_LIMIT_ENTRIES]),
-        idle_caps=tuple(sorted(idle_caps)[:_MAX_LIMIT_ENTRIES]),
-        caps=tuple(sorted(caps)),
+        unpriced=_first_messages(each.unpriced for each in reports),
+        idle_caps=_first_messages(each.idle_caps for each in reports),
+        caps=tuple(sorted({cap for each in reports for cap in each.caps})),
+        problems=_first_messages(each.problems for each in reports),
+        differences=_first_messages(each.differences for each in reports),
     )
+
+
+def _first_messages(lists: Iterable[tuple[str, ...]]) -> tuple[str, ...]:
+    return tuple(sorted(set().union(*lists))[:_MAX_LIMIT_ENTRIES])
 
 
 class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

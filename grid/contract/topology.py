@@ -76,6 +76,7 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     prices: the prices that the providers behind it declare, for each model by name.
     spending: the caps that a provider gateway enforces at this backend.
     renames: the name in requests and the name at this backend, for each model that has two.
+    context_windows: the name and the smallest context in tokens, for each model that declares one.
     """
 
     name: Name
@@ -92,6 +93,7 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     prices: tuple[Prices, ...] = ()
     spending: BackendSpending | None = None
     renames: tuple[tuple[str, SentName], ...] = ()
+    context_windows: tuple[tuple[str, Annotated[int, Meta(ge=1)]], ...] = ()
 
     def __post_init__(self) -> None:
         if int(self.address.rpartition(":")[2]) >= 2**16:

@@ -11,6 +11,18 @@ _OTHER_ADDRESSES: Final = {  # which the package does not list
     f"https://{_REGIONAL_OPENAI}": "openai",
     r"https?://[^/]+\.(api\.cognitive\.microsoft\.(com|us)|azure\.(us|cn))([:/]|$)|.*\?api-version=": "azure",
 }
+_REGIONAL_VERTEX: Final = (
+    r"((?!global-)[a-z0-9-]+-aiplatform|aiplatform\.[a-z0-9-]+\.rep)\.googleapis\.com([:/]|$)"
+)
+_CUSTOMERS_SERVER: Final = re.compile(
+    r"https?://[^/]+\.("
+    r"modal\.(run|direct)"
+    r"|databricks\.com|azuredatabricks\.net"
+    r"|azure-api\.(net|us|cn)"  # API Management
+    r"|cloudapp\.(usgovcloudapi\.net|azure\.(com|us|cn))"  # virtual machines
+    r"|googleapis\.com(:\d+)?/.*/endpoints/\d+"  # a model that is deployed on Vertex
+    r")([:/]|$)"
+)
 _PLAIN: Final = re.compile(r"http://([^/:]+):80(/.*)?")
 _PRIVATE_HOST: Final = re.compile(r"[^.]*|[0-9.]+|.*:.*|.*\.(svc|local|internal|localhost)")
 
@@ -34,9 +46,14 @@ def vendor_id(url: str) -> str:
         return ""
 
 
+def is_vendors_api(url: str) -> bool:
+    """Return whether *url* is a known vendor's own API, and not a server that it runs for a customer."""
+    return bool(vendor_id(url)) and not _CUSTOMERS_SERVER.match(url)
+
+
 def is_regional(url: str) -> bool:
-    """Return whether *url* is at one of OpenAI's regional hosts, such as eu.api.openai.com."""
-    return re.match(f"https?://{_REGIONAL_OPENAI}", url) is not None
+    """Return whether *url* is at a regional host of OpenAI or Vertex, such as eu.api.openai.com."""
+    return re.match(f"https?://({_REGIONAL_OPENAI}|{_REGIONAL_VERTEX})", url) is not None
 
 
 @lru_cache(maxsize=1024)

@@ -14,6 +14,8 @@ from grid.crd.conditions import ConditionUpdate
 from grid.crd.network import GridNetwork
 
 LIMITS_APPLIED = "LimitsApplied"
+FILES_DIFFER = "FilesDiffer"
+"""The reason of `LimitsApplied` if gateways state different values for one limit, which is no fault."""
 STORES_REACHABLE = "StoresReachable"
 _SET_PRICES = 'set prices in its quota filter, where "*" covers all other models and 0 is free'
 
@@ -33,11 +35,15 @@ def _limits_applied(network: GridNetwork, statuses: Statuses) -> Iterator[Condit
     uncounted: list[str] = []
     idle: list[str] = []
     unknown: list[str] = []
+    problems: list[str] = []
+    differences: list[str] = []
     for ref in network.spec.gateway_refs:
         status = statuses.get((ref.namespace, ref.name))
         gateway = f"the gateway {ref.name}"
         if status is not None and status.limits is not UNSET:
             idle += [f"at {gateway}, {cap}" for cap in status.limits.idle_caps]
+            problems += [f"at {gateway}, {each}" for each in status.limits.problems]
+            differences += [f"at {gateway}, {each}" for each in status.limits.differences]
             if status.limits.unpriced:
                 uncounted.append(
                     f"{gateway} has no price for {', '.join(status.limits.unpriced)}: {_SET_PRICES}"
@@ -47,14 +53,20 @@ def _limits_applied(network: GridNetwork, statuses: Statuses) -> Iterator[Condit
         else:
             uncounted.append(f"{gateway} has no statusEndpoint")
     if is_enforced and uncounted:
-        message = "the enforced budget misses spend, because " + "; ".join(uncounted + idle)
+        message = "the enforced budget misses spend, because " + "; ".join(uncounted + idle + problems)
         yield ConditionUpdate(LIMITS_APPLIED, holds=False, reason="SpendNotCounted", message=message)
     elif idle:
         yield ConditionUpdate(
-            LIMITS_APPLIED, holds=False, reason="CapMatchesNoRoute", message="; ".join(idle)
+            LIMITS_APPLIED, holds=False, reason="CapMatchesNoRoute", message="; ".join(idle + problems)
+        )
+    elif problems:
+        yield ConditionUpdate(
+            LIMITS_APPLIED, holds=False, reason="NeedsAttention", message="; ".join(problems)
         )
     elif is_enforced and unknown:
         yield ConditionUpdate(LIMITS_APPLIED, holds=None, reason="NotReported", message="; ".join(unknown))
+    elif differences:
+        yield ConditionUpdate(LIMITS_APPLIED, holds=True, reason=FILES_DIFFER, message="; ".join(differences))
     elif is_enforced:
         yield ConditionUpdate(LIMITS_APPLIED, holds=True, reason="AllPriced")
 

@@ -7,6 +7,7 @@ from pydantic import Field
 
 from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT
 from grid.contract.spending import MAX_PRICE, MAX_USD
+from grid.contract.vendor_urls import is_vendors_api
 from grid.crd.base import (
     Condition,
     Count,
@@ -18,7 +19,7 @@ from grid.crd.base import (
     SiteSelector,
     read,
 )
-from grid.crd.spending_rules import cel_rules
+from grid.crd.spending_rules import INSIDE_THE_GRID, cel_rules
 
 KIND = "InferenceProvider"
 Threshold = Annotated[int, Field(ge=1, le=100)]
@@ -214,7 +215,7 @@ class Model(ResourceModel):
     )
     capabilities: tuple[str, ...] = Field(default=(), description="What it can do; informational only.")
     context_window: Count | None = Field(
-        default=None, description="Its context in tokens; informational only."
+        default=None, description="Its context in tokens; `/v1/models` reports the smallest of all providers."
     )
     prices: ModelPrices | None = Field(
         default=None, description="Its prices, in place of those in `spending`."
@@ -261,7 +262,7 @@ class ProviderSpec(ResourceModel):
     )
     backend_kind: str = Field(
         description="One of local, remote, cloud_managed and api_provider. All but the first two are "
-        "outside the grid."
+        "outside the grid, and so is a known vendor's own API."
     )
     endpoint: str = Field(description="The backend's http or https base URL.")
     models: tuple[Model, ...] = Field(default=(), description="The models that it serves.")
@@ -279,7 +280,8 @@ class ProviderSpec(ResourceModel):
     routing_cluster_ref: str | None = Field(
         default=None,
         description="The gateways' upstream cluster for it. The default is `gateway-<site>`, or "
-        "`gateway-<site>-<name>` for a provider outside the grid if the network has a `providerGateway`.",
+        "`gateway-<site>-<name>` for a provider outside the grid and for a model's later servers, if the "
+        "network has a `providerGateway`.",
     )
     site_selector: SiteSelector = Field(
         default_factory=SiteSelector,
@@ -311,6 +313,20 @@ class ProviderSpec(ResourceModel):
     def rules(cls) -> Mapping[str, str]:
         return cel_rules()
 
+    @property
+    def is_mislabelled_api(self) -> bool:
+        """Whether `backendKind` says local or remote, although the endpoint is a vendor's paid API."""
+        return self.backend_kind in INSIDE_THE_GRID and is_vendors_api(self.endpoint)
+
+    @property
+    def kind(self) -> str:
+        """The `backendKind` that counts."""
+        return "api_provider" if self.is_mislabelled_api else self.backend_kind
+
+    @property
+    def is_own_server(self) -> bool:
+        return self.kind in INSIDE_THE_GRID
+
 
 class AdmissionStatus(ResourceModel):
     """The sessions that the provider accepts, and why. A restarted operator resumes from this state."""
@@ -332,6 +348,10 @@ class ProviderStatus(ResourceModel):
     reason: str | None = Field(default=None, description="Why it is not Available, in CamelCase.")
     matching_sites: tuple[str, ...] = Field(default=(), description="The sites that host it.")
     admission: AdmissionStatus | None = None
+    routing_cluster: str | None = Field(
+        default=None,
+        description="The upstream cluster that the operator chose for an own server, which keeps it.",
+    )
     discovered_models: tuple[str, ...] | None = Field(
         default=None, description="The models that modelDiscovery last found."
     )

@@ -6,7 +6,6 @@ from grid.contract.names import api_cluster, site_cluster
 from grid.contract.overlay import is_identifier
 from grid.crd.network import GridNetwork
 from grid.crd.provider import InferenceProvider
-from grid.crd.spending_rules import INSIDE_THE_GRID
 
 
 def routing_cluster(
@@ -16,22 +15,28 @@ def routing_cluster(
 
     The name is `routingClusterRef` if that is set, and otherwise the site's shared `gateway-SITE`. A provider
     outside the grid, such as a paid API, gets a name of its own if its network has a `providerGateway`. The
-    old name is the shared one, whose prices and caps it inherits, or "" if it is the same.
+    old name is the shared one, whose prices and caps it inherits, or "" if it is the same. The operator
+    later moves a model's second server to a name of its own, and records that in its status.
 
     Args:
         sites: The names of all known sites.
     """
-    spec = provider.spec
-    stated = (spec.routing_cluster_ref or "").strip()
-    if is_identifier(stated):
+    stated = stated_cluster(provider)
+    if stated is not None:
         return stated, ""
     shared = site_cluster(site)
-    if spec.backend_kind in INSIDE_THE_GRID:
+    if provider.spec.is_own_server or not has_generated_routes(provider, networks):
         return shared, ""
-    # A provider gateway whose routes are all written by hand has none for a new cluster name.
-    has_generated_routes = any(
-        network.metadata.name == spec.grid_network_ref and network.spec.provider_gateway is not None
-        for network in networks
-    )
-    own = api_cluster(site, provider.metadata.name, sites) if has_generated_routes else shared
+    own = api_cluster(site, provider.metadata.name, sites)
     return own, "" if own == shared else shared
+
+
+def stated_cluster(provider: InferenceProvider) -> str | None:
+    stated = (provider.spec.routing_cluster_ref or "").strip()
+    return stated if is_identifier(stated) else None
+
+
+def has_generated_routes(provider: InferenceProvider, networks: Iterable[GridNetwork]) -> bool:
+    """Return whether the operator writes the provider's routes. Handwritten ones lack a new cluster."""
+    name = provider.spec.grid_network_ref
+    return any(each.metadata.name == name and each.spec.provider_gateway is not None for each in networks)

@@ -38,8 +38,9 @@ class ProviderCapacity:
         waiting, running: The latest sample's request counts; None and 0 if unknown.
         has_invalid_settings: True if the provider is Unavailable because its settings are invalid. Its site's
             gateway then has no route to it.
-        former_cluster: For a paid API with an upstream cluster of its own, the site's shared cluster.
+        former_cluster: For a paid API or a model's later server, the site's shared cluster.
         prices: The prices that the provider declares.
+        context_windows: The name and the context in tokens of each model that declares one.
         age_s: The report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
     """
 
@@ -71,6 +72,7 @@ class ProviderCapacity:
     has_invalid_settings: bool = False
     former_cluster: str = ""
     prices: tuple[Prices, ...] = ()
+    context_windows: tuple[tuple[str, int], ...] = ()
 
     @property
     def external(self) -> bool:

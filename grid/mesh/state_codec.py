@@ -39,6 +39,9 @@ _Requests = Annotated[int, msgspec.Meta(ge=0, le=MAX_CONCURRENCY)]
 _DIGITS = 2
 
 
+_Tokens = Annotated[int, msgspec.Meta(ge=0)]
+
+
 class _PriceRow(Prices, array_like=True, frozen=True):
     pass
 
@@ -76,6 +79,8 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     # Each has the fields of Prices in order, since their names would fill the record.
     prices: Annotated[list[_PriceRow], msgspec.Meta(max_length=_MAX_NAMES + 1)] = []
     unused_list: tuple[()] = ()  # peers send and expect a list in this slot
+    # One for each of `models`, or none at all. 0 is unknown.
+    context_windows: Annotated[list[_Tokens], msgspec.Meta(max_length=_MAX_NAMES)] = []
 
 
 _Records = Annotated[list[_Record], msgspec.Meta(max_length=MAX_RECORDS)]
@@ -177,6 +182,7 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
     known = capacity.measured and capacity.reading is not None
     offered = (OTHER_MODELS, *capacity.models)
     rows = [_PriceRow(*msgspec.structs.astuple(each)) for each in capacity.prices if each.model in offered]
+    windows = dict(capacity.context_windows)
     return _Record(
         capacity.provider,
         capacity.former_cluster or capacity.cluster,
@@ -207,6 +213,7 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         capacity.has_invalid_settings,
         capacity.cluster if capacity.former_cluster else "",
         rows,
+        context_windows=[windows.get(model, 0) for model in capacity.models] if windows else [],
     )
 
 
@@ -254,4 +261,7 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         has_invalid_settings=record.has_invalid_settings,
         former_cluster=record.cluster if record.api_cluster else "",
         prices=tuple(Prices(*msgspec.structs.astuple(each)) for each in record.prices),
+        context_windows=tuple(
+            each for each in zip(record.models, record.context_windows, strict=False) if each[1]
+        ),
     )

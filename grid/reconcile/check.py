@@ -10,7 +10,6 @@ from grid.contract.status import EdgeCap
 from grid.crd.network import GridNetwork, read_network
 from grid.crd.provider import InferenceProvider, Spending, read_provider
 from grid.crd.routing_cluster import routing_cluster
-from grid.crd.spending_rules import INSIDE_THE_GRID
 from grid.folder.references import Documents
 from grid.kube.api import GRID_NETWORK, INFERENCE_PROVIDER, Document
 from grid.reconcile import provider_settings
@@ -62,9 +61,7 @@ def check_resources(
         errors = errors or list(price_errors(provider, networks, gateways))
         found.errors += [f"{who}: {why}" for why in errors]
         spec, clusters = provider.spec, routing_cluster(provider, site, networks, ())
-        is_for_all = (
-            spec.backend_kind not in INSIDE_THE_GRID and not spec.access_policy.site_selector.match_labels
-        )
+        is_for_all = not spec.is_own_server and not spec.access_policy.site_selector.match_labels
         why = cap_at_edge(provider, site, [each.name for each in spec.models], clusters, caps)
         if why and is_for_all and not has_own_spending(provider):
             found.errors.append(f"{who}: {why}. To keep it at this site, give it an accessPolicy")

@@ -25,6 +25,7 @@ import aiohttp
 import yaml
 
 from grid.contract.status import EdgeCap
+from grid.crd.declared_prices import gateway_renames
 from grid.folder.api import FolderApi
 from grid.folder.declared import DeclaredResources, read_declared
 from grid.folder.follower import FolderFollower
@@ -55,7 +56,7 @@ from grid.reconcile.observe.metrics_scraper import ProviderScraper, session
 from grid.reconcile.observe.observer import Observer
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.reconcile.observe.replicas import ReplicaFinder
-from grid.reconcile.price_check import GatewayFacts, gateway_renames, has_budgets
+from grid.reconcile.price_check import GatewayFacts, has_budgets
 from grid.reconcile.settings import OperatorSettings, SettingsInvalid, folder_environment, read_settings
 from grid.seal.aead import NONCE_BYTES
 from grid.telemetry import admin, log_writer, logs

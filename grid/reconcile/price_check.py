@@ -5,15 +5,16 @@ A running operator does not refuse these, because their provider's other models 
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
+from urllib.parse import urlsplit
 
 from msgspec import structs
 
-from grid.contract.listings import AZURE, as_sent, lacks_cache_price, listing_of
+from grid.contract.listings import AZURE, as_sent, listing_of
+from grid.contract.names import backend_cluster
 from grid.contract.spending import Prices, prices_of
+from grid.crd.declared_prices import declared_prices, filter_entries, missing_cache_price
 from grid.crd.network import GridNetwork
-from grid.crd.provider import InferenceProvider, Model
-from grid.reconcile.decide.paid_apis import declared_prices
-from grid.reconcile.decide.topology.routes import backend_cluster
+from grid.crd.provider import InferenceProvider, Model, Spending
 
 
 class GatewayFacts(NamedTuple):
@@ -28,31 +29,14 @@ class GatewayFacts(NamedTuple):
     has_budgets: bool
 
 
-def gateway_renames(config: Any) -> dict[tuple[str, str], str]:
-    """Return the renames without conditions in a gateway's parsed configuration, by cluster and model."""
-    renames = {}
-    for entry in _filters(config, "upstream_rewrite"):
-        if entry.get("conditions"):
-            continue
-        for rule in entry["clusters"]:
-            for model, sent in rule.get("models", {}).items():
-                renames[rule["name"], model] = str(sent)
-    return renames
-
-
 def has_budgets(config: Any) -> bool:
     """Return whether a gateway's parsed configuration limits a tenant in USD."""
-    for usage in _filters(config, "usage"):
+    for usage in filter_entries(config, "usage"):
         for budget in (usage.get("usd_per_day"), usage.get("usd_per_month")):
             amounts = budget.values() if isinstance(budget, dict) else [budget]
             if any(usd is not None for usd in amounts):
                 return True
     return False
-
-
-def _filters(config: Any, kind: str) -> Iterator[Any]:
-    for chain in config["filter_chains"]:
-        yield from (entry for entry in chain["filters"] if entry["filter"] == kind)
 
 
 def price_errors(
@@ -65,6 +49,11 @@ def price_errors(
         policy = network.spec.budget_policy
         if network.metadata.name == spec.grid_network_ref and policy is not None and policy.tracks_spend:
             is_limited = True
+    if spec.is_mislabelled_api and not _states_limit(spec.spending):
+        yield (
+            f"{urlsplit(spec.endpoint).hostname} is a vendor's paid API, whatever backendKind says, so it "
+            "needs a cap: add `spending: {usdPerMonth: 100}`, or `spending: {unlimited: true}`"
+        )
     for model in spec.models:
         renamed = gateways.renames.get((backend_cluster(provider.metadata.name), model.name))
         if renamed and model.model and renamed != model.model:
@@ -79,24 +68,26 @@ def price_errors(
         if spec.spending.is_only_unlimited and model.prices is None:
             continue
         prices = structs.replace(prices, model=model.name)
-        if why := _missing_price(model, prices, renamed, is_limited=is_limited):
+        sent = renamed or model.model or model.name
+        why = _missing_price(model, prices, sent)
+        if not why and is_limited:
+            why = missing_cache_price(provider, model.name, sent)
+        if why:
             yield why
 
 
-def _missing_price(model: Model, declared: Prices, renamed: str | None, *, is_limited: bool) -> str:
-    sent = renamed or model.model or model.name
+def _states_limit(spending: Spending | None) -> bool:
+    if spending is None:
+        return False
+    return spending.has_cap or bool(spending.unlimited) or spending.input_price == spending.output_price == 0
+
+
+def _missing_price(model: Model, declared: Prices, sent: str) -> str:
     prices = as_sent(declared, sent)
     if not _has_price(prices):
         return _how_to_price(model.name, sent, prices.vendor)
     if not _has_price(declared):  # an edge reserves by these, before it hears of the rename
         return f"edges have no price for {model.name}: add `model: {sent}` to its entry in models"
-    is_unlisted = listing_of(prices) is None
-    if is_limited and is_unlisted and lacks_cache_price(prices.vendor, prices):
-        return (
-            f"a limit would count the cached prompts of {model.name} at the full price, because "
-            f"{prices.vendor} does not list {sent}: add `cacheReadPrice: USD` beside its inputPrice, per "
-            "million tokens. If it is a listed model, name that in `model` or `listedAs`"
-        )
     return ""
 
 
@@ -115,5 +106,5 @@ def _how_to_price(model: str, sent: str, vendor: str) -> str:
         return f"{model} has no price, and the endpoint is no known vendor's: give it {typed}, or listedAs"
     return (
         f"{model} has no price, because {vendor} does not list {sent}: give it `model: NAME` if the vendor "
-        f"has another name for it, or else {typed}"
+        f"has another name for it, `prices: {{listedAs: NAME}}` if only its price list has, or else {typed}"
     )

@@ -127,6 +127,7 @@ def _site_folders(folder: Path) -> list[Path]:
 def _lines(snapshot: Snapshot, diagnosis: Diagnosis) -> Iterator[str]:
     yield snapshot.title
     yield from dict.fromkeys(snapshot.remarks)
+    yield from (f"Limits: {each}" for each in snapshot.differing_limits())
     sites = [(row.name, row.ca, *row.verdict) for row in diagnosis.sites]
     yield from _table(("SITE", "CA", "STATE", "CAUSE"), sites)
     models = [

@@ -7,9 +7,12 @@ from grid.admin.certificates import key_id, pem
 from grid.admin.status.models import model_rows
 from grid.admin.status.rows import OK, UNSEEN, ModelRow, SiteRow, Verdict, false_conditions
 from grid.admin.status.snapshot import GatewayView, Snapshot
+from grid.contract.names import backend_cluster
 from grid.contract.status import NotReady
 from grid.crd.base import Condition
+from grid.crd.declared_prices import missing_cache_price
 from grid.crd.network import GridNetwork
+from grid.crd.provider import InferenceProvider
 from grid.crd.site import GridSite
 from grid.mesh.site_trust import ca_identity
 from grid.seal.chain import CaIdentity, authorities, trusted_until
@@ -39,10 +42,27 @@ def diagnose(snapshot: Snapshot) -> Diagnosis:
     problems = list(snapshot.problems)
     for gateway in snapshot.gateways:
         problems += _gateway_problems(gateway, models)
+    for provider in snapshot.providers:
+        problems += _miscounted_caps(provider, snapshot)
     for network in snapshot.networks:
         causes = _network_causes(network)
         problems += [f"GridNetwork {network.metadata.name}: {cause}" for cause in causes]
     return Diagnosis(sorted(sites), sorted(models), list(dict.fromkeys(problems)))
+
+
+def _miscounted_caps(provider: InferenceProvider, snapshot: Snapshot) -> Iterator[str]:
+    """Yield a message for each model that is served under the provider's cap without a cache price."""
+    spec, name = provider.spec, provider.metadata.name
+    if spec.spending is None or not spec.spending.has_cap:
+        return
+    discovered = provider.status.discovered_models if provider.status else None
+    sent_names = {each: each for each in discovered or ()} | {
+        each.name: each.model or each.name for each in spec.models
+    }
+    for model, sent in sent_names.items():
+        why = missing_cache_price(provider, model, snapshot.renames.get((backend_cluster(name), model), sent))
+        if why:
+            yield f"InferenceProvider {name}: {why}"
 
 
 def _gateway_problems(gateway: GatewayView, models: Iterable[ModelRow]) -> Iterator[str]:

@@ -11,12 +11,14 @@ from typing import Any
 
 import httpx
 import yaml
+from msgspec import UNSET
 
 from grid.admin.folder import AdminError
 from grid.admin.host_documents import LOOPBACK_OF_WILDCARD
 from grid.admin.status.public_side import add_certificate, add_key_sharing, certificate_paths
 from grid.admin.status.snapshot import Snapshot
 from grid.contract.status import FULL_QUERY, GatewayStatus, StatusRejected, read_status
+from grid.crd.declared_prices import gateway_renames
 from grid.crd.gateway_conditions import gateway_conditions
 from grid.crd.gateway_report import gateway_report
 from grid.folder import layout, state
@@ -83,6 +85,7 @@ def _ask_gateway(snapshot: Snapshot, name: str, config: Path, now: datetime) -> 
             _add_public_side(snapshot, settings, config.parent, now)
         else:
             _add_unenforced_caps(snapshot, settings, config)
+            snapshot.renames = gateway_renames(settings)
         address = str(settings["admin"]["address"])
         readiness = str(settings["admin"].get("readiness_address"))
     except FileNotFoundError, KeyError:  # the site has no such gateway, or it has no admin port
@@ -151,6 +154,8 @@ def _add_limits(snapshot: Snapshot, gateway: tuple[str, str], status: GatewaySta
     This is judged from the gateway's fresh *status*. The operator records the same conditions on the
     GridNetwork after it next reads that status.
     """
+    if status is not None and status.limits is not UNSET:
+        snapshot.differences += [f"at the gateway {gateway[1]}, {each}" for each in status.limits.differences]
     for network in snapshot.networks:
         for update in gateway_conditions(network, {gateway: status}):
             if update.holds is False:

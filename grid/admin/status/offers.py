@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from grid.admin.status.rows import OK, UNSEEN, Verdict, false_conditions
 from grid.admin.status.snapshot import Snapshot
+from grid.contract.names import is_api_cluster
 from grid.crd.provider import InferenceProvider
 from grid.crd.routing_cluster import routing_cluster
 from grid.crd.site import GossipedProvider
@@ -70,6 +71,8 @@ def _own_offers(provider: InferenceProvider, snapshot: Snapshot) -> Iterator[Off
     site_names = [each.metadata.name for each in snapshot.sites]
     for site in sites or ("-",):
         cluster, _ = routing_cluster(provider, site, snapshot.networks, site_names)
+        if status and status.routing_cluster and is_api_cluster(status.routing_cluster, site):
+            cluster = status.routing_cluster
         for name in names or [provider.metadata.name]:
             yield Offer(
                 name,

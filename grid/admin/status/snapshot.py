@@ -9,6 +9,7 @@ from grid.contract.overlay import Admission, Candidate, Overlay
 from grid.contract.parse import parse
 from grid.contract.reasons import OverlayRejected
 from grid.crd.base import ResourceInvalid
+from grid.crd.gateway_conditions import FILES_DIFFER
 from grid.crd.gateway_report import CandidateOutcome, GatewayReport
 from grid.crd.network import GridNetwork, read_network
 from grid.crd.network_status import OverlayStatus
@@ -59,6 +60,8 @@ class Snapshot:
     Attributes:
         problems: The problems that no resource's status shows.
         remarks: Facts that are no fault, such as those to compare with other sites.
+        differences: The limits on which gateways' files differ, if the gateway was asked directly.
+        renames: By backend cluster and model, the name that the provider gateway sends, as far as known.
         edge_url: The URL at which clients reach the site's edge, or "" if it is unknown.
         probes: The results of the `--probe` requests; None if there were none.
     """
@@ -70,6 +73,8 @@ class Snapshot:
     gateways: list[GatewayView] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)
+    differences: list[str] = field(default_factory=list)
+    renames: dict[tuple[str, str], str] = field(default_factory=dict)
     edge_url: str = ""
     probes: ProbeResults | None = None
 
@@ -83,6 +88,14 @@ class Snapshot:
                 self.providers.append(read_provider(document))
         except ResourceInvalid as invalid:
             self.problems.append(f"{invalid.kind} {invalid.name} is refused: {'; '.join(invalid.problems)}")
+
+    def differing_limits(self) -> list[str]:
+        """Return the messages about limits that differ between gateways' files."""
+        recorded = []
+        for network in self.networks:
+            conditions = network.status.conditions if network.status else ()
+            recorded += [each.message for each in conditions if each.reason == FILES_DIFFER]
+        return self.differences or recorded
 
     def overlay_statuses(self) -> list[OverlayStatus]:
         found: list[OverlayStatus] = []

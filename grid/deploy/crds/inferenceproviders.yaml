@@ -66,7 +66,7 @@ spec:
                 type: string
               backendKind:
                 description: One of local, remote, cloud_managed and api_provider. All but the first two are outside
-                  the grid.
+                  the grid, and so is a known vendor's own API.
                 type: string
               endpoint:
                 description: The backend's http or https base URL.
@@ -96,7 +96,7 @@ spec:
                       items:
                         type: string
                     contextWindow:
-                      description: Its context in tokens; informational only.
+                      description: Its context in tokens; `/v1/models` reports the smallest of all providers.
                       type: integer
                       minimum: 0
                       maximum: 4294967295
@@ -231,7 +231,7 @@ spec:
                 nullable: true
               routingClusterRef:
                 description: The gateways' upstream cluster for it. The default is `gateway-<site>`, or `gateway-<site>-<name>`
-                  for a provider outside the grid if the network has a `providerGateway`.
+                  for a provider outside the grid and for a model's later servers, if the network has a `providerGateway`.
                 type: string
                 nullable: true
               siteSelector:
@@ -757,6 +757,10 @@ spec:
                     description: The cause of the state, such as `open` or `overloaded`.
                     type: string
                     default: ''
+                nullable: true
+              routingCluster:
+                description: The upstream cluster that the operator chose for an own server, which keeps it.
+                type: string
                 nullable: true
               discoveredModels:
                 description: The models that modelDiscovery last found.

@@ -6,12 +6,11 @@ goes through. A cap in an edge's own configuration is not, so no other site may 
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from msgspec import UNSET, structs
+from msgspec import UNSET
 
-from grid.contract.listings import as_sent
-from grid.contract.spending import LOWEST_PRICE, OTHER_MODELS, Prices
+from grid.contract.spending import LOWEST_PRICE
 from grid.contract.status import EdgeCap
-from grid.contract.vendor_urls import is_regional, vendor_id
+from grid.crd.declared_prices import declared_prices
 from grid.crd.network import GridNetwork
 from grid.crd.provider import InferenceProvider, ModelPrices
 from grid.mesh.model import ProviderCapacity
@@ -20,33 +19,6 @@ from grid.reconcile.provider_settings import SettingsError
 
 SHARED = "Shared"
 """The condition that is false for a paid API which is offered only to its own site."""
-
-
-def declared_prices(provider: InferenceProvider) -> tuple[Prices, ...]:
-    """Return the prices of a provider's models, and those in `spending` for the others."""
-    spec = provider.spec
-    if spec.spending is None:
-        return ()
-    shared = _prices(OTHER_MODELS, spec.spending, spec.endpoint)
-    # One price cannot be right for several models of a vendor, unless it says that all are free.
-    has_several = len(spec.models) > 1 or spec.model_discovery is not None
-    if shared.vendor and has_several and not shared.is_free:
-        shared = structs.replace(shared, prefers_listing=True)
-    found = [shared]
-    for each in spec.models:
-        prices = structs.replace(shared, model=each.name)
-        if each.prices is not None:
-            prices = _prices(each.name, each.prices, spec.endpoint)
-        if each.model is not None:
-            found.append(as_sent(prices, each.model))
-        elif each.prices is not None:
-            found.append(prices)
-    return tuple(found)
-
-
-def _prices(model: str, stated: ModelPrices, endpoint: str) -> Prices:
-    typed = stated.model_dump(include=set(ModelPrices.model_fields), by_alias=False)
-    return Prices(model, **typed, vendor=vendor_id(endpoint), is_regional=is_regional(endpoint))
 
 
 def has_own_spending(provider: InferenceProvider) -> bool:

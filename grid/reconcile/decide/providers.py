@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from grid.contract.names import LABEL_ONLY_SITE
 from grid.contract.overlay import is_identifier
+from grid.crd.declared_prices import declared_prices
 from grid.crd.durations import seconds
 from grid.crd.network import SCRAPE_EVERY_S, GridNetwork
 from grid.crd.provider import InferenceProvider
@@ -18,8 +19,9 @@ from grid.crd.routing_cluster import routing_cluster
 from grid.crd.site import GridSite
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
 from grid.mesh.state_codec import is_publishable
+from grid.reconcile.decide.later_servers import separate_servers
 from grid.reconcile.decide.messages import NO_TLS
-from grid.reconcile.decide.paid_apis import declared_prices, spending_error, why_not_shared
+from grid.reconcile.decide.paid_apis import spending_error, why_not_shared
 from grid.reconcile.observed_state import DiscoveredModels, ObservedState
 from grid.reconcile.provider_settings import (
     CATEGORIES,
@@ -51,6 +53,7 @@ class ProviderState:
         discovered: The models that modelDiscovery found, or None if it is not enabled.
         metrics_error: Why the provider's metricsConfig is ignored, or None.
         not_shared: Why a paid API is offered only to its own site, or "".
+        routing_cluster: The upstream cluster that the operator chose for an own server at this site, or "".
     """
 
     provider: InferenceProvider
@@ -67,6 +70,7 @@ class ProviderState:
     metrics_error: SettingsError | None = None
     discovered: DiscoveredModels | None = None
     not_shared: str = ""
+    routing_cluster: str = ""
 
     @property
     def is_usable(self) -> bool:
@@ -79,7 +83,18 @@ def evaluate_providers(observed: ObservedState) -> list[ProviderState]:
     networks = {network.metadata.name: network for network in observed.networks}
     sites = {name: observed.sites_of(name) for name in networks}
     states = [evaluate_provider(provider, networks, sites, observed) for provider in observed.providers]
-    return [_kept_at_its_site(state, networks, observed) for state in states]
+    chosen = separate_servers(
+        ((each.provider, offered) for each in states for offered in each.capacities), observed
+    )
+    return [_kept_at_its_site(_in_chosen_cluster(state, chosen), networks, observed) for state in states]
+
+
+def _in_chosen_cluster(state: ProviderState, chosen: Mapping[str, ProviderCapacity]) -> ProviderState:
+    local = chosen.get(state.provider.metadata.name)
+    if local is None:
+        return state
+    capacities = tuple(local if each.site == local.site else each for each in state.capacities)
+    return replace(state, capacities=capacities, routing_cluster=local.cluster)
 
 
 def _kept_at_its_site(
@@ -304,7 +319,7 @@ def _capacity(
         models=_model_names(provider, observed),
         cluster=cluster,
         former_cluster=former_cluster,
-        category=CATEGORIES.get(spec.backend_kind, BackendKind.OTHER),
+        category=CATEGORIES.get(spec.kind, BackendKind.OTHER),
         phase=phase,
         access=tuple(sorted(spec.access_policy.site_selector.match_labels.items())),
         drain=Drain(spec.traffic_policy.drain) if spec.traffic_policy else Drain.NONE,
@@ -324,6 +339,9 @@ def _capacity(
         waiting=reading.waiting if reading else None,
         running=reading.running if reading else 0,
         prices=declared_prices(provider),
+        context_windows=tuple(
+            (each.name, each.context_window) for each in spec.models if each.context_window
+        ),
     )
 
 

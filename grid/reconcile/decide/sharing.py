@@ -83,17 +83,18 @@ def with_api_clusters(offers: tuple[Offer, ...]) -> tuple[Offer, ...]:
 
     Each such offer gets the current cluster names of those APIs in `api_clusters`. An edge may have a price
     under the shared name, which is meant for the API. The edge has to know this even while the API is
-    down or forbidden to it, or it would charge for the site's own server.
+    down or forbidden to it, or it would charge for the site's own servers, including the later ones.
     """
     apis = defaultdict(set)
     for offer in offers:
-        if offer.former_cluster:
+        if offer.former_cluster and offer.external:
             apis[offer.place.site, offer.former_cluster].add(offer.cluster)
     if not apis:
         return offers
     told = []
     for offer in offers:
-        clusters = apis.get((offer.place.site, offer.cluster))
+        shared = offer.cluster if offer.external else offer.former_cluster or offer.cluster
+        clusters = apis.get((offer.place.site, shared))
         told.append(replace(offer, api_clusters=tuple(sorted(clusters))) if clusters else offer)
     return tuple(told)
 

@@ -116,7 +116,7 @@ class ModelLister:
             name = provider.metadata.name
             spec = provider.spec
             is_healthy = name in health and health[name].phase is ProviderPhase.AVAILABLE
-            if is_healthy and spec.models and spec.backend_kind == "local" and spec.auth is None:
+            if is_healthy and spec.models and spec.kind == "local" and spec.auth is None:
                 wanted[name] = (list_url(spec.endpoint), provider.metadata.generation)
         for name, source in self._tasks.plans().items():
             if wanted.get(name) != source:

@@ -29,6 +29,9 @@ OTHER = {"namespace": "grid-system", "name": "other"}
         ({"spending": {"usdPerDay": 5}}, 2, "needs inputPrice and outputPrice, or listedAs"),
         ({"spending": {"usdPerDay": 5, "listedAs": "gpt-4.1"}}, 0, ""),
         ({"spending": {"unlimited": True}}, 0, ""),
+        ({"endpoint": "https://api.openai.com/v1"}, 2, "api.openai.com is a vendor's paid API"),
+        ({"endpoint": "https://api.openai.com/v1", "spending": {"unlimited": True}}, 0, ""),
+        ({"endpoint": "https://team--vllm.modal.run/v1"}, 0, ""),
         (
             {"backendKind": "Local", "spending": {"unlimited": True}},
             0,

@@ -83,6 +83,10 @@ def provider_status(
         "conditions": conditions(updates, before.conditions, generation, now),
         "observedGeneration": generation,
     }
+    # A provider that is not offered for a while, as when its site is missing, keeps its cluster.
+    routing_cluster = state.routing_cluster if state.capacities else before.routing_cluster
+    if routing_cluster:
+        status["routingCluster"] = routing_cluster
     if admitted is not None:
         status["admission"] = {"state": admitted.state.value, "reason": admitted.reason.value}
     if state.discovered is not None and state.discovered.names is not None:

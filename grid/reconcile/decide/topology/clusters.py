@@ -20,8 +20,7 @@ from grid.mesh.site_trust import ca_identity
 from grid.reconcile.decide.cluster_names import cluster_claims, cluster_owner
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.overlays import OverlayResult
-from grid.reconcile.provider_settings import CATEGORIES, DEFAULT_CREDENTIAL_KEY
-from grid.scoring.signals import BackendKind
+from grid.reconcile.provider_settings import DEFAULT_CREDENTIAL_KEY
 
 RENDER_FAILED = "ConsumerConfigRenderFailed"
 
@@ -76,8 +75,7 @@ class TopologyDraft:
 def _ends_requests(provider: InferenceProvider) -> bool:
     """Return whether the provider asks gateways to end requests at its silent server. A paid API cannot."""
     check = provider.spec.health_check
-    is_own = CATEGORIES.get(provider.spec.backend_kind) in (BackendKind.LOCAL, BackendKind.REMOTE)
-    return is_own and check is not None and check.ends_requests is True
+    return provider.spec.is_own_server and check is not None and check.ends_requests is True
 
 
 def consumer_clusters(
@@ -113,21 +111,29 @@ def consumer_clusters(
         elif before and before.site == site:
             # The overlay retains a site that cannot be probed, so keep its last verified address.
             draft.clusters[name] = before
-    _add_prices(draft, context, stored)
+    _add_declarations(draft, context, stored)
     return draft
 
 
-def _add_prices(draft: TopologyDraft, context: NetworkContext, stored: Mapping[str, Upstream]) -> None:
-    """Give each cluster the prices that its providers declare, for the edge's budgets."""
+def _add_declarations(draft: TopologyDraft, context: NetworkContext, stored: Mapping[str, Upstream]) -> None:
+    """Give each cluster the prices and context windows that its providers declare."""
     behind = defaultdict(list)
     for capacity in (*context.local, *context.remote):
         behind[capacity.cluster].append(capacity)
     for name, cluster in draft.clusters.items():
         heard = [each for each in behind[name] if cluster.site in ("", each.site)]
         # After a restart the overlay retains a site's candidates until its gossip arrives.
-        prices = stored[name].prices if not heard and name in stored else model_prices(heard)
-        if prices != cluster.prices:
-            draft.clusters[name] = structs.replace(cluster, prices=prices)
+        if not heard and name in stored:
+            prices, windows = stored[name].prices, stored[name].context_windows
+        else:
+            prices, windows = model_prices(heard), _context_windows(heard)
+        if (prices, windows) != (cluster.prices, cluster.context_windows):
+            draft.clusters[name] = structs.replace(cluster, prices=prices, context_windows=windows)
+
+
+def _context_windows(providers: Iterable[ProviderCapacity]) -> tuple[tuple[str, int], ...]:
+    largest_first = sorted((each for one in providers for each in one.context_windows), reverse=True)
+    return tuple(sorted(dict(largest_first).items()))
 
 
 def model_prices(providers: Iterable[ProviderCapacity]) -> tuple[Prices, ...]:

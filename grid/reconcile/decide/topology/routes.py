@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from msgspec import structs
 
 from grid.contract.inference import without_endpoint
-from grid.contract.names import LABEL_ONLY_SITE
+from grid.contract.names import LABEL_ONLY_SITE, backend_cluster
 from grid.contract.spending import BackendSpending
 from grid.contract.topology import ProviderRoute
 from grid.crd.provider import InferenceProvider
@@ -67,7 +67,9 @@ def _can_prove_itself(context: NetworkContext) -> bool:
 
 def _add_spending(draft: TopologyDraft, provider: InferenceProvider, capacity: ProviderCapacity) -> None:
     spending, backend = provider.spec.spending, draft.clusters.get(backend_cluster(capacity.provider))
-    if spending is not None and backend is not None:
+    if spending is None and backend is not None and capacity.prices:  # a vendor's API at its listed prices
+        draft.clusters[backend.name] = structs.replace(backend, prices=model_prices([capacity]))
+    elif spending is not None and backend is not None:
         account = f"{capacity.site}/{capacity.provider}"
         caps = BackendSpending(
             account, spending.usd_per_day, spending.usd_per_month, spending.read_after_hang_up
@@ -92,11 +94,6 @@ def _serving_offers(served: Iterable[Offer], offered: Iterable[Offer]) -> dict[s
         if not offer.access or offer.stable_id not in unrestricted:
             chosen.setdefault(offer.stable_id, offer)
     return chosen
-
-
-def backend_cluster(provider: str) -> str:
-    """Return the name of a provider's cluster in its provider gateway."""
-    return f"backend-{provider}"
 
 
 def add_provider(

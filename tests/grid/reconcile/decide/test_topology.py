@@ -188,12 +188,13 @@ def test_a_bad_provider_affects_only_itself(spec):
     "spec",
     [
         {"trafficPolicy": {"drain": "all"}},
-        {"backendKind": "api_provider", "routingClusterRef": f"gateway-{EAST}"},
+        {"backendKind": "api_provider"},
         {"accessPolicy": {"siteSelector": {"matchLabels": {"team": "x"}}}},
     ],
 )
 def test_a_shared_candidate_goes_to_the_open_owned_unrestricted_provider(spec):
-    world, _ = settle(provider_cluster(provider("a", **spec), provider("b")))
+    shared = {"routingClusterRef": f"gateway-{EAST}"}
+    world, _ = settle(provider_cluster(provider("a", **spec, **shared), provider("b", **shared)))
     assert [each["cluster"] for each in stored(world, ROUTES)["routes"]] == ["backend-b"]
 
 
