@@ -5,6 +5,7 @@ praxis-edge -c FILE -t        validate without opening a port: exit 0, or 1 with
 praxis-edge -c FILE -T        print the effective configuration with secrets redacted
 praxis-edge -c FILE --expand  print the full configuration that a short form stands for
 praxis-edge key create NAME   print a new API key and store its hash; see also `key list` and `key revoke`
+praxis-edge forget ID         withdraw the shared limits of a gateway that is gone
 praxis-edge usage             print the tokens used, by key and model
 praxis-edge reprice DAY MODEL correct what a model cost on one day
 praxis-edge mark-copy DAY     count the spend of a copied usage file once
@@ -28,6 +29,7 @@ from grid.telemetry.version import version
 _COMMANDS = {
     None: "edge.serve:start",
     "key": "edge.cli.key_commands:edit_keys",
+    "forget": "edge.cli.forget_command:forget_gateway",
     "usage": "edge.cli.usage_command:show_usage",
     "reprice": "edge.cli.reprice_command:reprice_day",
     "mark-copy": "edge.cli.reprice_command:mark_copy",

@@ -58,6 +58,7 @@ class RequestState(Handler):
         "is_probe",
         "is_unjudged",
         "key_models",
+        "key_tenant",
         "listed_at",
         "logical_model",
         "max_clusters",
@@ -101,6 +102,7 @@ class RequestState(Handler):
         self.allowed_origin: bytes | None = None  # cors: the Origin header, if it is allowed
         self.tenant: str | None = None  # api_key_auth
         self.api_key: bytes | None = None  # api_key_auth: the digest of the client's key
+        self.key_tenant: str | None = None  # api_key_auth: the key's own, if the tenant is a person behind it
         self.key_models: frozenset[str] | None = None  # api_key_auth: the models that this key is limited to
         self.token: bytes | None = None  # jwt_auth
         self.allowed_models: frozenset[str] | None = None  # api_key_auth or model_authorization

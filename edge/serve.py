@@ -92,7 +92,8 @@ def start(args: argparse.Namespace, file: Path) -> int:
 def _report_valid(config: RuntimeConfig) -> int:
     for warning in config.loaded.warnings:
         sys.stderr.write(f"praxis-edge: warning: {warning}\n")
-    return print_text("".join(f"{line}\n" for line in published_prices(config, time.time())))
+    lines = [*config.limits.describe(), *published_prices(config, time.time())]
+    return print_text("".join(f"{line}\n" for line in lines))
 
 
 def _serve(
@@ -239,7 +240,7 @@ async def _run(
             from edge.admin import endpoints
 
             pages = endpoints.AdminEndpoints(server, reloader, readiness, process.metrics)
-            serve_admin = partial(endpoints.serve, stack, config, pages)
+            serve_admin = partial(endpoints.serve_after_predecessor, stack, config, pages)
         try:
             await server.start(config)
             readiness.certificates = await asyncio.to_thread(read_expiry, config)

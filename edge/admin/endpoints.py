@@ -5,11 +5,15 @@
 TLS address for the operator.
 """
 
+import asyncio
+import errno
+import logging
 import ssl
 import time
 from collections.abc import Iterator
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Protocol
 
 import msgspec
@@ -19,6 +23,7 @@ from edge.admin.status import as_asked, full_status
 from edge.config.redact import redact
 from edge.config.values import split_address
 from edge.money.usage_ledger import UsageLedger
+from edge.server.key_report import is_running
 from edge.server.runtime_config import RuntimeConfig
 from edge.telemetry.metrics import EdgeMetrics
 from edge.version import BUILD
@@ -27,6 +32,10 @@ from grid.telemetry import admin
 from grid.telemetry.admin import AdminResponse, AdminRoute
 from grid.telemetry.binding import may_bind
 from grid.telemetry.version import version
+
+log = logging.getLogger("edge.server")
+
+_RETRY_S = 0.2
 
 
 class ReloaderView(Protocol):
@@ -160,6 +169,37 @@ async def serve(stack: AsyncExitStack, config: RuntimeConfig, endpoints: Endpoin
         pages, tls = (endpoints.status(),), config.status_tls.context
         status_port = await _serve(stack, model.status.address, pages, tls)
     return AdminPorts(admin_port, readiness, status_port)
+
+
+async def serve_after_predecessor(stack: AsyncExitStack, config: RuntimeConfig, endpoints: Endpoints) -> None:
+    """Like `serve`, but wait in the background for ports that this gateway's draining process still holds.
+
+    Call this once the listeners are bound, which a process that has not begun to drain would prevent.
+    """
+    has_predecessor = is_running(Path(config.loaded.document.file))
+    try:
+        await _serve_all_or_none(stack, config, endpoints)
+    except OSError as error:
+        if error.errno != errno.EADDRINUSE or not has_predecessor:
+            raise
+        log.info("waiting for the admin ports", extra={"reason": "the previous process is still draining"})
+        later = await stack.enter_async_context(AsyncExitStack())
+        group = await stack.enter_async_context(asyncio.TaskGroup())
+        stack.callback(group.create_task(_serve_when_free(later, config, endpoints)).cancel)
+
+
+async def _serve_when_free(stack: AsyncExitStack, config: RuntimeConfig, endpoints: Endpoints) -> None:
+    while True:
+        await asyncio.sleep(_RETRY_S)
+        with suppress(OSError):
+            await _serve_all_or_none(stack, config, endpoints)
+            return
+
+
+async def _serve_all_or_none(stack: AsyncExitStack, config: RuntimeConfig, endpoints: Endpoints) -> None:
+    async with AsyncExitStack() as attempt:
+        await serve(attempt, config, endpoints)
+        stack.push_async_exit(attempt.pop_all())
 
 
 async def _serve(

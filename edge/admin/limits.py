@@ -14,10 +14,10 @@ from edge.config.spending import Caps
 from edge.filters.grid_route.filter import GridRoute
 from edge.filters.quota.filter import Quota
 from edge.filters.usage.filter import Usage
-from edge.filters.usage.options import read_budgets
 from edge.money.prices.pricebook import Pricing
 from edge.money.prices.tariffs import ANY_EXTERNAL, Tariff
 from edge.routing.snapshot import Snapshot
+from edge.server.cache_price_checks import miscounted_caches
 from edge.server.price_checks import IDLE_BUDGET, idle_budgets
 from edge.server.runtime_config import RuntimeConfig
 from grid.contract.names import INFERENCE_MODEL
@@ -42,7 +42,15 @@ _UNLISTED = (
 def limit_report(config: RuntimeConfig) -> LimitReport:
     """Report the models without a price, and the caps and budgets that cannot apply, for all listeners."""
     idle = [f"usage.{name} {IDLE_BUDGET}" for usage in config.filters(Usage) for name in idle_budgets(usage)]
-    reports = [LimitReport(idle_caps=tuple(idle), caps=tuple(_own_caps(config)))]
+    miscounted = [why for usage in config.filters(Usage) for why in miscounted_caches(usage)]
+    reports = [
+        LimitReport(
+            idle_caps=tuple(idle),
+            caps=tuple(_own_caps(config)),
+            problems=(*config.sharing_problems, *miscounted),
+            differences=config.limits.differences,
+        )
+    ]
     caps: set[tuple[str, str]] = set()
     matched: set[tuple[str, str]] = set()
     for chain in config.chains.values():
@@ -58,7 +66,7 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
             if has_tenants and not (has_tariff or has_quota_price):
                 unpriced.append(candidate.name)
             for usage in chain.filters(Usage):
-                if not has_tariff and read_budgets(usage.options).are_set:
+                if not has_tariff and usage.budgets.are_set:
                     terms = usage.book.terms(candidate, candidate.name, [quota.prices for quota in quotas])
                     # A quota's prices count towards a budget, which stops only upstreams with a tariff.
                     if terms.escapes_budgets or terms.pricing is Pricing.PRICED:

@@ -33,6 +33,12 @@ def register_gauges(metrics: EdgeMetrics, readiness: Readiness) -> None:
     gauge("praxis_overlay_candidates", "Candidates in the active overlay.", reach, read=gauges.candidates)
     gauge("praxis_affinity_bindings", "Session bindings in memory.", read=gauges.bindings)
     gauge(
+        "praxis_limits_differing",
+        "Shared limits on which files differ, and documents of limits that no running gateway states.",
+        Label("reason", {"files", "abandoned"}),
+        read=gauges.differing_limits,
+    )
+    gauge(
         "praxis_certificate_expiry_timestamp_seconds",
         "When the first listener or client certificate expires.",
         read=gauges.expiry,
@@ -86,6 +92,12 @@ class _StatusGauges:
 
     def bindings(self) -> Values:
         return {(): float(sum(len(route.routing.bindings) for route in self._readiness.routes()))}
+
+    def differing_limits(self) -> Values:
+        config = self._readiness.server.config
+        if config is None or config.store is None:
+            return {}
+        return {("files",): len(config.limits.differences), ("abandoned",): len(config.limits.abandoned)}
 
     def expiry(self) -> Values:
         first = min(map(min, self._readiness.certificates.not_after), default=math.inf)

@@ -5,6 +5,8 @@ from contextlib import suppress
 from datetime import date
 from pathlib import Path
 
+from edge.filters.api_key_auth.people import HEADER_NAME
+
 EXAMPLE_CONFIG = """
 keys_file: keys.json
 models:
@@ -17,6 +19,14 @@ To serve a model on 127.0.0.1:4000, save this as praxis.yaml and run `praxis-edg
 {EXAMPLE_CONFIG}"""
 _CONFIG_HELP = "configuration file (default: $PRAXIS_CONFIG, else ./praxis.yaml)"
 _MAX_USD = 1e9
+_RESERVED_HEADERS = (
+    "authorization",
+    "x-api-key",
+    "host",
+    "content-length",
+    "content-type",
+    "transfer-encoding",
+)
 _JSON_HELP = "print JSON instead of a table"
 
 
@@ -40,6 +50,10 @@ def build_parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(dest="command")
     about = "Manage the clients' API keys. A running gateway picks up the change."
     _add_key_actions(commands.add_parser("key", help=about, description=about))
+    about = "Withdraw the limits of a gateway that is gone, which the others would otherwise keep."
+    forget = commands.add_parser("forget", help=about, description=about)
+    _add_config(forget)
+    forget.add_argument("id", help="the gateway's ID, as `praxis-edge -t` or `grid-admin status` prints it")
     about = "Print the tokens and USD by key and model, and with a store the bill of all its gateways."
     _add_usage_options(commands.add_parser("usage", help=about, description=about))
     about = "Correct what a model cost on one day, at the configuration's prices or to a given total."
@@ -71,6 +85,12 @@ def _add_key_actions(key: argparse.ArgumentParser) -> None:
     )
     create.add_argument(
         "--models", type=_names, action="extend", metavar="A,B", help="the only models that the key may use"
+    )
+    create.add_argument(
+        "--users-from",
+        type=_header_name,
+        metavar="HEADER",
+        help="the request header that names the person, who then counts as the tenant TENANT/ADDRESS",
     )
     listing = add_action("list", "List the keys with their IDs, expiry and models.")
     listing.add_argument("--json", action="store_true", help=_JSON_HELP)
@@ -130,6 +150,12 @@ def _usd(text: str) -> float:
 
 def _add_config(command: argparse.ArgumentParser) -> None:
     command.add_argument("-c", "--config", dest="key_config", type=Path, metavar="FILE", help=_CONFIG_HELP)
+
+
+def _header_name(text: str) -> str:
+    if not HEADER_NAME.fullmatch(text) or text.lower() in _RESERVED_HEADERS:
+        raise argparse.ArgumentTypeError("must be the name of a header such as X-OpenWebUI-User-Email")
+    return text
 
 
 def _names(text: str) -> list[str]:

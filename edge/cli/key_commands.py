@@ -10,6 +10,7 @@ from typing import NamedTuple
 from edge.cli.output import print_text
 from edge.cli.reports import key_report
 from edge.filters.api_key_auth.key_file import revocations_file
+from edge.filters.api_key_auth.people import users_file
 from edge.keys.file_access import reader_at_risk
 from edge.keys.key_store import (
     KeysUnchanged,
@@ -69,8 +70,12 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
         return _revoke(args, file, configs)
     expires = None if args.expires is None else expiry_time(args.expires, time.time())
     is_new = awaits_first_sync(file)
-    key = create_key(file, args.tenant, expires, args.models)
+    if args.users_from is not None:
+        _check_caps(file, configs)
+    key = create_key(file, args.tenant, expires, args.models, args.users_from)
     sys.stderr.write(f"Added the key's hash to {file}. The key itself cannot be shown again.\n")
+    if args.users_from is not None:
+        sys.stderr.write(f"The header's name is in {users_file(file)}. Keep that file beside the key file.\n")
     outcome = _share(file, configs, is_new=is_new)
     if outcome.has_other_secret:
         _warn("a gateway with another store.keys_secret_file will not get this key")
@@ -83,6 +88,17 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
     if args.models:
         _warn_of_unknown_models(args.models, config)
     return print_text(f"{key}\n")
+
+
+def _check_caps(file: Path, configs: tuple[Path, ...]) -> None:
+    from edge.cli.people_check import require_caps  # imports most of the gateway
+
+    config = next((each for each in configs if each.exists()), None)
+    if config is None:
+        _warn("each invented name gets a budget, so give every paid upstream of this key's gateways a cap")
+        return
+    _share(file, configs, is_new=awaits_first_sync(file))  # a budget may be a peer's
+    require_caps(config)
 
 
 def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> int:

@@ -20,11 +20,13 @@ from edge.filters.upstream_rewrite.renames import read_renames
 from edge.filters.usage.options import Options
 from edge.filters.usage.tariffs import read_price_book
 from edge.money.bill import involves_other_gateways, is_shared, last_prefix
+from edge.money.caps import matching_payees
 from edge.money.copies import withdraw_copy
 from edge.money.corrections.correction import Correction, Rule, at_prices, correct, is_running, to_total
 from edge.money.corrections.shared_correction import SharedDay
 from edge.money.prices.tariffs import Payee, Tariff, upstream_name
 from edge.money.shares import Sharing
+from edge.money.storage.sent_names import read_sent_names
 from edge.money.storage.usage_file import ROUNDING_USD, UsageFileError, writing
 from edge.money.transaction import receive
 
@@ -37,7 +39,14 @@ def reprice_day(args: argparse.Namespace, config: Path) -> int:
     file = _usage_file(args, config)
     if args.upstream is not None and args.usd is None:
         raise UsageFileError("nothing was changed, because --upstream needs that upstream's total in --usd")
-    rule = _at_configured_prices(config) if args.usd is None else to_total(args.usd, *args.upstream or ())
+    replaced: set[Payee] = set()
+    if args.usd is None:
+        tariffs = _configured_tariffs(config)
+        replaced = _with_another_model(read_sent_names(file, args.day, args.model), tariffs)
+        renamed = {payee for payee, tariff in tariffs.items() if tariff.may_be_renamed}
+        rule = at_prices({payee: tariff.prices for payee, tariff in tariffs.items()}, renamed, replaced)
+    else:
+        rule = to_total(args.usd, *args.upstream or ())
     store = _store_of(file, args, config)
     change = None if store is None else _correct_for_all(file, store, args, rule)
     where = "" if change is None else ", at all gateways together"
@@ -49,7 +58,8 @@ def reprice_day(args: argparse.Namespace, config: Path) -> int:
     if change.kept_usd > ROUNDING_USD and args.usd is not None:
         text += f"{change.kept_usd:.4f} USD of these were kept, since other upstreams charged them\n"
     elif change.kept_usd > ROUNDING_USD:
-        text += f"{change.kept_usd:.4f} USD were kept, since tokens alone do not price them: use --usd\n"
+        why = "the upstream's `model` has changed" if replaced else "tokens alone do not price them"
+        text += f"{change.kept_usd:.4f} USD were kept, since {why}: use --usd\n"
     if change.unpriced_requests:
         text += f"Requests that remain unpriced: {change.unpriced_requests}\n"
     if change.elsewhere_usd:
@@ -163,7 +173,17 @@ def _usage_file(args: argparse.Namespace, config: Path) -> Path:
     return file
 
 
-def _at_configured_prices(config: Path) -> Rule:
+def _with_another_model(sent_names: dict[Payee, set[str]], tariffs: dict[Payee, Tariff]) -> set[Payee]:
+    """Return the upstreams that have been sent another name than the one which is configured now."""
+    replaced = set()
+    for payee, names in sent_names.items():
+        present = {tariffs[each].usual_name for each in matching_payees(payee, tariffs)} - {""}
+        if len(names) > 1 or (present and names.isdisjoint(present)):
+            replaced.add(payee)
+    return replaced
+
+
+def _configured_tariffs(config: Path) -> dict[Payee, Tariff]:
     loaded = load(config, os.environ)
     tariffs: dict[Payee, Tariff] = {}
     generated = read_topologies(loaded, {}).upstreams().values()
@@ -180,5 +200,4 @@ def _at_configured_prices(config: Path) -> Rule:
             tariffs |= {tariff.payee: tariff for tariff in (book.configured | book.declared).values()}
             for (cluster, model), tariff in book.at_vendors.items():
                 tariffs[Payee(model, upstream_name(cluster, model))] = tariff
-    prices = {payee: tariff.prices for payee, tariff in tariffs.items()}
-    return at_prices(prices, {payee for payee, tariff in tariffs.items() if tariff.may_be_renamed})
+    return tariffs

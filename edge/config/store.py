@@ -1,7 +1,7 @@
 """The top-level `store` options: a Redis or Valkey server that gateways share."""
 
 import re
-from typing import Annotated
+from typing import Annotated, Literal
 from urllib.parse import urlsplit
 
 from pydantic import Field, field_validator, model_validator
@@ -10,10 +10,11 @@ from edge.config.expand import Address, FilePath
 from edge.config.strict import StrictModel, rule
 
 _FORMS = "must be redis://HOST:PORT/DB, rediss://HOST:PORT/DB or unix:///PATH?db=DB"
+SharedSetting = Literal["usd_per_day", "usd_per_month", "quotas", "regions", "external_egress", "models"]
 
 
 class StoreOptions(StrictModel):
-    """A Redis or Valkey server through which gateways share spend, quotas, session bindings and API keys.
+    """A Redis or Valkey server through which gateways share spend, quotas, sessions, API keys and limits.
 
     url: `redis://HOST:PORT/DB`, `rediss://HOST:PORT/DB` or `unix:///PATH?db=DB`. It may name an ACL user, but
         never a password.
@@ -24,10 +25,13 @@ class StoreOptions(StrictModel):
     down_after_ms: milliseconds of silence after which the store is down, and no request waits for it.
     sync_interval_ms: milliseconds between background writes.
     key_prefix: starts every key; gateways share state only if theirs are equal.
-    keys_secret_file: turns on the sharing of API keys. The file has a secret of at least 32 bytes, the same
-        at every gateway, which signs them. The key file's directory must be writable.
+    keys_secret_file: turns on the sharing of API keys and limits. The file has a secret of at least 32 bytes,
+        the same at every gateway, which signs them. The key file's directory must be writable.
     keys_import_file: a read-only key file, such as a mounted Secret, whose keys join the shared ones unless
-        they were revoked. They are added only while the store is up. Removing a line revokes nothing.
+        they were revoked. They are added only while the store is up. A key that is removed
+        there is refused at this gateway, but not revoked.
+    own_defaults: the settings whose defaults in this file apply only here, and are not inherited by the
+        gateways that share its keys.
     """
 
     url: Address
@@ -41,6 +45,7 @@ class StoreOptions(StrictModel):
     key_prefix: Annotated[str, Field(pattern=r"^[A-Za-z0-9._:-]{1,64}$")] = "praxis"
     keys_secret_file: FilePath | None = None
     keys_import_file: FilePath | None = None
+    own_defaults: list[SharedSetting] = Field(default_factory=list)
 
     @model_validator(mode="before")
     @classmethod

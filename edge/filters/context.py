@@ -12,6 +12,7 @@ from typing import Any, Protocol
 from pydantic import BaseModel
 
 from edge.chain import Filter
+from edge.config.limits import NO_LIMITS, Limits
 from edge.filters.secret_reader import SecretReader
 from edge.money.prices.sent_names import Renames
 from edge.money.tenant_spend import SpendCounter
@@ -99,6 +100,8 @@ class FilterContext:
     environ: the environment variables, for secrets that are not in files.
     path: where the configuration has the filter.
     renames: the names under which `upstream_rewrite` may send the models of this filter's requests.
+    inherited: the limits of other gateways, which the filter applies on top of its own.
+    spare_usage_file: the usage file for an inherited budget, if the configuration names none.
     """
 
     filter_id: str
@@ -115,6 +118,8 @@ class FilterContext:
     environ: Mapping[str, str] = field(default_factory=dict, repr=False)
     path: tuple[str | int, ...] = ()
     renames: Renames = field(default_factory=dict)
+    inherited: Limits = NO_LIMITS
+    spare_usage_file: str | None = None
 
     def spend_counter(self) -> SpendCounter:
         """Return the spend counter for Grid's budgets, which all filters of this process share."""

@@ -6,8 +6,9 @@ from dataclasses import dataclass, replace
 
 from edge.chain import Chain, Exchange, Filter, Step
 from edge.config.conditions import compile_reply, compile_request
+from edge.config.limits import NO_LIMITS, Limits
 from edge.config.load import LoadedConfig
-from edge.config.model import ClientCertMode, FilterEntry, Listener
+from edge.config.model import ClientCertMode, FilterChain, FilterEntry, Listener
 from edge.config.problems import ConfigProblem, ConfigRejected, Path, did_you_mean
 from edge.config.validate import validate_model
 from edge.filters.access_log.filter import AccessLog
@@ -92,39 +93,66 @@ class LocatedStep:
     path: Path
 
 
-def build_chains(loaded: LoadedConfig, context: FilterContext) -> dict[str, Chain]:
+@dataclass(frozen=True, slots=True)
+class Inheritance:
+    """The limits that a configuration takes from other gateways.
+
+    Attributes:
+        by_listener: The limits of each listener that inherits any.
+        by_chain: The same for each filter chain, which several listeners may share.
+        complete: Returns a listener's steps with the filters that it lacks for its context's limits.
+    """
+
+    by_listener: Mapping[str, Limits]
+    by_chain: Mapping[str, Limits]
+    complete: Callable[[list[Step], FilterContext], list[Step]]
+
+
+def build_chains(
+    loaded: LoadedConfig, context: FilterContext, inheritance: Inheritance | None = None
+) -> dict[str, Chain]:
     """Build a chain per listener. Raises ConfigRejected with every filter and ordering problem."""
     problems: list[ConfigProblem] = []
     located: dict[str, list[LocatedStep]] = {}
     for index, chain in enumerate(loaded.gateway.filter_chains):
         located[chain.name] = []
-        seen: Counter[str] = Counter()
         renames = read_renames(loaded, chain.name)
-        for at, entry in enumerate(chain.filters):
+        inherited = inheritance.by_chain.get(chain.name, NO_LIMITS) if inheritance else NO_LIMITS
+        for at, (filter_id, entry) in enumerate(zip(filter_ids(chain), chain.filters, strict=True)):
             path: Path = ("filter_chains", index, "filters", at)
-            own = replace(
-                context, filter_id=f"{chain.name}/{_identity(entry, seen)}", path=path, renames=renames
-            )
+            own = replace(context, filter_id=filter_id, path=path, renames=renames)
+            if not (entry.filter == "quota" and entry.conditions):  # such a quota neither shares nor inherits
+                own = replace(own, inherited=inherited)
             step = _step(entry, path, loaded, own, problems)
             located[chain.name].append(LocatedStep(step, path))
     problems += _order_problems(loaded, located)
     problems += _route_problems(loaded, located, context)
     if problems:
         raise ConfigRejected(problems)
-    return {
-        listener.name: _chain(listener, [p.step for p in _listener_steps(listener, located)], context)
-        for listener in loaded.gateway.listeners
-    }
+    chains = {}
+    for listener in loaded.gateway.listeners:
+        steps = [each.step for each in _listener_steps(listener, located)]
+        if inheritance is not None and listener.name in inheritance.by_listener:
+            renames = read_renames(loaded, listener.filter_chains[-1])
+            own = replace(context, renames=renames, inherited=inheritance.by_listener[listener.name])
+            steps = inheritance.complete(steps, own)
+        chains[listener.name] = _chain(listener, steps, context)
+    return chains
 
 
-def _identity(entry: FilterEntry, seen: Counter[str]) -> str:
-    """Return the ID by which a filter keeps its state across reloads, such as `rate_limit#1`.
+def filter_ids(chain: FilterChain) -> list[str]:
+    """Return the IDs by which a chain's filters keep their state across reloads, such as `main/rate_limit#1`.
 
-    It is the filter's configured name, or else its type and its ordinal among the filters of that type. The
-    position in the chain would not work: inserting a filter before a rate limiter must not reset its buckets.
+    Each has the filter's configured name, or else its type and its ordinal among the filters of that type.
+    Its position would not work: inserting a filter before a rate limiter must not reset its buckets.
     """
-    seen[entry.filter] += 1
-    return entry.name or f"{entry.filter}#{seen[entry.filter]}"
+    seen: Counter[str] = Counter()
+    ids = []
+    for entry in chain.filters:
+        seen[entry.filter] += 1
+        name = entry.name or f"{entry.filter}#{seen[entry.filter]}"
+        ids.append(f"{chain.name}/{name}")
+    return ids
 
 
 def _step(

@@ -7,8 +7,9 @@ import fcntl
 import hashlib
 import os
 import secrets
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Set
 from contextlib import contextmanager
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -22,6 +23,8 @@ from edge.config.short_form import is_short_form
 from edge.config.store import StoreOptions
 from edge.filters.api_key_auth.key_file import parse_keys, read_revoked, render_keys, revocations_file
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, parse_time
+from edge.filters.api_key_auth.people import read_user_headers, render_user_headers, users_file
+from edge.filters.api_key_auth.seen import SeenKey, next_keys, read_seen, render_seen, seen_file
 from edge.filters.secret_reader import FilterConfigError, SecretReader
 from edge.keys.file_access import replace_like
 from edge.keys.names import names_file, read_names, render_names
@@ -164,8 +167,16 @@ def expiry_time(given: str, now: float) -> str:
     return f"{moment:%Y-%m-%dT%H:%M:%SZ}"
 
 
-def create_key(file: Path, tenant: str, expires: str | None = None, models: list[str] | None = None) -> str:
+def create_key(
+    file: Path,
+    tenant: str,
+    expires: str | None = None,
+    models: list[str] | None = None,
+    users_from: str | None = None,
+) -> str:
     """Generate an API key for *tenant*, add its hash to the key file, and return the key itself.
+
+    *users_from* is the request header that names the person, if several use the key.
 
     Raises KeysUnchanged if the tenant's name or *models* is invalid, or the file cannot be read or written.
     """
@@ -179,8 +190,10 @@ def create_key(file: Path, tenant: str, expires: str | None = None, models: list
             raise KeysUnchanged("--models takes whole model names, separated by commas") from None
         why = "a tenant's name has 1 to 128 letters, digits, '.', '_' or '-', or is an email address"
         raise KeysUnchanged(why) from None
-    with _editing(file) as (keys, _):
-        keys.append(entry)
+    if users_from is not None:
+        merge_user_headers(file, {entry.sha256: users_from})
+    with _editing(file) as edit:
+        edit.keys.append(entry)
     return key
 
 
@@ -205,30 +218,45 @@ def revoke_keys(file: Path, tenant: str, key_id: str | None = None) -> int:
 
     Raises KeysUnchanged if no key matches, or the key file cannot be read or written.
     """
-    with _editing(file) as (keys, all_revoked):
-        own = [key for key in keys if limited_name(key.tenant) == limited_name(tenant)]
+    with _editing(file) as edit:
+        # A key that was removed by hand still works at other gateways.
+        tenants = {digest: key.tenant for digest, key in edit.seen.items() if digest not in edit.revoked}
+        tenants |= {key.sha256: key.tenant for key in edit.keys}
+        own = [digest for digest, name in tenants.items() if limited_name(name) == limited_name(tenant)]
         # The error does not quote the tenant's name, because the user may have passed an API key by mistake.
         if not own:
             raise KeysUnchanged(f"{file} has no tenant of that name")
         names = read_names(file)
-        revoked = {key.sha256 for key in own if key_id in (None, key.id, names.get(key.sha256))}
+        revoked = {digest for digest in own if key_id in (None, digest[:8], names.get(digest))}
         if not revoked:
             raise KeysUnchanged("that tenant has no key with this ID: see `praxis-edge key list`")
-        all_revoked.update(revoked)
-    return sum(key.sha256 in revoked for key in keys)
+        edit.revoked.update(revoked)
+    return len(revoked)
 
 
-def merge_keys(file: Path, others: list[ApiKey], revoked: set[str]) -> tuple[list[ApiKey], set[str]]:
+def merge_keys(
+    file: Path, others: list[ApiKey], revoked: set[str], imported: Set[str] | None = None
+) -> tuple[list[ApiKey], set[str]]:
     """Merge other gateways' API keys and revocations into the key file.
 
-    Returns all keys that are not revoked, and the hashes of all revoked keys. A key that the file already has
-    keeps its local settings. Raises KeysUnchanged if the file cannot be read or written.
+    Returns its keys that are not revoked, and the hashes of all revoked keys. A key that the file already has
+    keeps its local settings, and one that has left it stays out. So does one that has left the import file,
+    whose hashes are *imported*. Raises KeysUnchanged if the file cannot be read or written.
     """
-    with _editing(file) as (keys, all_revoked):
-        all_revoked.update(revoked)
-        known = {key.sha256 for key in keys}
-        keys.extend({key.sha256: key for key in others if key.sha256 not in known}.values())
-    return [key for key in keys if key.sha256 not in all_revoked], all_revoked
+    with _editing(file) as edit:
+        edit.revoked.update(revoked)
+        edit.keys, seen = next_keys(edit.keys, edit.seen, others, imported)
+        edit.seen = {digest: key for digest, key in seen.items() if digest not in edit.revoked}
+    return [key for key in edit.keys if key.sha256 not in edit.revoked], edit.revoked
+
+
+def merge_user_headers(file: Path, others: dict[str, str]) -> dict[str, str]:
+    """Add headers that name the people behind keys, by SHA-256, and return all. Raises KeysUnchanged."""
+    with locked(file):
+        own = read_user_headers(file, SecretReader())
+        if not others.keys() <= own.keys():
+            replace_like(users_file(file), render_user_headers(others | own), like=file)
+    return others | own
 
 
 def merge_names(file: Path, others: dict[str, str]) -> dict[str, str]:
@@ -248,35 +276,57 @@ def merge_names(file: Path, others: dict[str, str]) -> dict[str, str]:
 
 
 @contextmanager
-def _editing(file: Path) -> Iterator[tuple[list[ApiKey], set[str]]]:
-    """Lock the key file, yield its keys and the revoked hashes for editing, and save the changes.
+def locked(file: Path) -> Iterator[None]:
+    """Lock the directory of the key *file*, which serialises edits of it and of the files beside it.
 
-    A lock on the directory serialises edits. Revocations are written first, so a crash loses none.
+    An unreadable or unwritable file within the block raises KeysUnchanged.
     """
-    target = Path(os.path.realpath(file))
     try:
-        folder = os.open(target.parent, os.O_RDONLY)
+        folder = os.open(Path(os.path.realpath(file)).parent, os.O_RDONLY)
         try:
             fcntl.flock(folder, fcntl.LOCK_EX)
-            content = SecretReader().read(str(target), limit=MAX_FILE_BYTES) if target.exists() else b""
-            keys = parse_keys(content, str(file)) if content.strip() else []
-            revoked = read_revoked(target, SecretReader())
-            keys_before = list(keys) if content.strip() else None
-            revoked_before = set(revoked)
-            yield keys, revoked
-            if revoked != revoked_before:
-                lines = "".join(f"{digest}\n" for digest in sorted(revoked))
-                replace_like(revocations_file(target), lines.encode(), like=target)
-            kept = [key for key in keys if key.sha256 not in revoked]
-            if kept == keys_before:
-                return
-            content = render_keys(kept)
-            if len(content) > MAX_FILE_BYTES:
-                raise KeysUnchanged(f"{file} would be larger than {MAX_FILE_BYTES} bytes: revoke unused keys")
-            replace_like(target, content, like=target)
+            yield
         finally:
             os.close(folder)
     except FilterConfigError as unusable:
         raise KeysUnchanged(unusable.why) from None
     except OSError as error:
         raise KeysUnchanged(f"{file} cannot be written: {error.strerror}") from None
+
+
+@dataclass(slots=True)
+class _Edit:
+    """The keys of a key file, the revoked hashes, and the keys that the file has ever had."""
+
+    keys: list[ApiKey]
+    revoked: set[str]
+    seen: dict[str, SeenKey]
+
+
+@contextmanager
+def _editing(file: Path) -> Iterator[_Edit]:
+    """Lock the key file, yield its content for editing, and save the changes.
+
+    Revocations are written first, so a crash loses none. The keys seen are written last, so it refuses none.
+    """
+    target = Path(os.path.realpath(file))
+    with locked(file):
+        content = SecretReader().read(str(target), limit=MAX_FILE_BYTES) if target.exists() else b""
+        is_lost = not content.strip()
+        keys = [] if is_lost else parse_keys(content, str(file))
+        before = _Edit(keys, read_revoked(target, SecretReader()), {} if is_lost else read_seen(target))
+        edit = _Edit(list(before.keys), set(before.revoked), dict(before.seen))
+        yield edit
+        if edit.revoked != before.revoked:
+            lines = "".join(f"{digest}\n" for digest in sorted(edit.revoked))
+            replace_like(revocations_file(target), lines.encode(), like=target)
+        kept = [key for key in edit.keys if key.sha256 not in edit.revoked]
+        if is_lost:
+            seen_file(target).unlink(missing_ok=True)
+        if is_lost or kept != before.keys:
+            content = render_keys(kept)
+            if len(content) > MAX_FILE_BYTES:
+                raise KeysUnchanged(f"{file} would be larger than {MAX_FILE_BYTES} bytes: revoke unused keys")
+            replace_like(target, content, like=target)
+        if edit.seen != before.seen:
+            replace_like(seen_file(target), render_seen(edit.seen), like=target)

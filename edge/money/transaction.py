@@ -37,6 +37,7 @@ from edge.money.shares import (
 from edge.money.storage.charges import Entries, book
 from edge.money.storage.connection import UsageConnection
 from edge.money.storage.paces import Paces, save_paces
+from edge.money.storage.sent_names import save_sent_names
 from edge.money.storage.usage_file import DRIFT_USD, UsageFileError, writing
 
 if TYPE_CHECKING:
@@ -55,6 +56,7 @@ class Batch:
         payees: The configured upstreams, with the name of each one's account.
         tenants: The tenants who have asked what they have spent.
         paces: The paces of the upstreams that have shown a new one.
+        sent_names: The upstreams' names for their models that have not been saved today.
     """
 
     today: str
@@ -64,6 +66,7 @@ class Batch:
     payees: dict[Payee, str]
     tenants: frozenset[str] = frozenset()
     paces: Paces = field(default_factory=dict)
+    sent_names: frozenset[tuple[Payee, str]] = frozenset()
 
     @property
     def tenants_to_read(self) -> frozenset[str]:
@@ -131,6 +134,7 @@ def commit(
                     break_down_month(database, month)
             book(database, batch.entries)
             save_paces(database, batch.paces)
+            save_sent_names(database, batch.today, batch.sent_names)
             if sharing is not None:
                 receive(database, sharing, month)
             totals = MonthTotals(database, batch.today, None if sharing is None else sharing.prefix)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from edge.routing.decision import Reason
 from edge.routing.eligibility import Candidates
 from edge.routing.snapshot import Capability, Route, Snapshot, build_route
-from grid.contract.names import INFERENCE_MODEL
+from grid.contract.names import INFERENCE_MODEL, entry_name
 from grid.contract.overlay import TIER_ORDER, Candidate, Tier
 
 type Regions = frozenset[str] | None
@@ -25,6 +25,7 @@ class RouteClass:
     sites: frozenset[str] | None = None
     max_tier: Tier = Tier.UNKNOWN
     external_egress: bool = True
+    barred_clusters: frozenset[str] = frozenset()
 
     def allows(self, candidate: Candidate) -> bool:
         external = candidate.may_be_external
@@ -33,6 +34,7 @@ class RouteClass:
         tier = Tier.UNKNOWN if candidate.external or candidate.tier is None else candidate.tier
         return (
             (self.external_egress or not external)
+            and candidate.cluster not in self.barred_clusters
             and (self.regions is None or region in self.regions)
             and (self.sites is None or candidate.site in self.sites)
             and TIER_ORDER[tier] <= TIER_ORDER[self.max_tier]
@@ -55,21 +57,30 @@ class Restrictions:
     """The tenants' restrictions and the logical models, with the snapshots derived from the current one.
 
     default: the restrictions of the tenants that are not in `tenants`; None if they have none.
+    people: those of the people behind a key who have an entry, narrowed by those of their key.
     """
 
     tenants: Mapping[str, RouteClass]
     default: RouteClass | None
     logical_models: Mapping[str, LogicalModel]
+    people: Mapping[str, RouteClass] = field(default_factory=dict)
     _source: Snapshot | None = None
     _derived: dict[int, Snapshot] = field(default_factory=dict)
 
-    def snapshot_for(self, snapshot: Snapshot, tenant: str | None, model: str | None) -> Snapshot:
+    def snapshot_for(
+        self, snapshot: Snapshot, tenant: str | None, model: str | None, key_tenant: str | None = None
+    ) -> Snapshot:
         """Return the routing snapshot for a request, with the logical models and only the allowed candidates.
 
         Returns *snapshot* itself if the tenant has no restrictions and *model* is a real model. With None for
-        *model*, as for a model listing, the logical models are included.
+        *model*, as for a model listing, the logical models are included. *key_tenant* is the tenant of the
+        key, if *tenant* is one of the people behind it.
         """
-        allowed = self.tenants.get(tenant or "", self.default)
+        if key_tenant is not None and tenant in self.people:
+            allowed: RouteClass | None = self.people[tenant or ""]
+        else:
+            name = entry_name(self.tenants, key_tenant or tenant or "")
+            allowed = self.default if name is None else self.tenants[name]
         if allowed is None and model is not None and model not in self.logical_models:
             return snapshot
         if self._source is not snapshot:

@@ -6,6 +6,7 @@ are read here. Live traffic is unaffected until the server activates the result.
 
 import ssl
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path as FilesystemPath
@@ -20,8 +21,11 @@ from edge.config.snapshot import FileSnapshot
 from edge.filters.context import FilterContext
 from edge.filters.registry import build_chains
 from edge.filters.secret_reader import FilterConfigError, SecretReader
+from edge.limits.cache import read_known
+from edge.limits.standing import Standing
+from edge.server import shared_state
 from edge.server.effective_config import effective_config
-from edge.server.price_checks import check_prices
+from edge.server.price_checks import check_prices, unheld_budgets
 from edge.server.runtime_config import ProcessContext, RuntimeConfig, digest
 from edge.store.plan import StoreConfigError, plan_store
 from edge.store.settings import StorePlan, StoreSettings
@@ -55,6 +59,11 @@ def build(
     problems, clusters = [*loaded.problems, *topology.problems, *found.problems], found.live
     plan = _store_plan(loaded, files, problems)
     store = (process.store, plan) if plan else None
+    keys_file, standing = shared_state.shared_key_file(loaded), Standing()
+    if keys_file is not None:
+        with _store_problems(loaded, problems):
+            before = previous.limits.known if previous else standing.known
+            standing = shared_state.read_standing(loaded, keys_file, files, before)
     process.state.begin()
     context = FilterContext(
         "",
@@ -69,15 +78,28 @@ def build(
         topology=routing,
         store=store,
         environ=loaded.load_context.environ,
+        spare_usage_file=None if keys_file is None else f"{keys_file}.usage.db",
     )
     try:
-        chains = build_chains(loaded, context)
+        with _store_problems(loaded, problems):
+            chains = build_chains(loaded, context, shared_state.inheritance(loaded, standing))
     except ConfigRejected as rejected:
         # If the name of an invalid cluster is unreadable, any reference to a missing cluster may have meant
         # that cluster. Those errors would only distract from the real one.
         problems += [p for p in rejected.problems if found.unusable is not None or "no cluster" not in p.why]
+    sharing_problems: list[str] = []
+    if keys_file is not None and chains:
+        with _store_problems(loaded, problems):
+            if read_known(keys_file) not in (None, standing.known) and not problems:
+                # A sync came in between, so the keys that were read may be newer than the limits.
+                return build(loaded, process, previous, is_check=is_check)
+            sharing_problems += shared_state.find_problems(standing, chains, keys_file)
     errors, warnings = check_prices(loaded, chains, previous.chains if previous else {}, is_check=is_check)
     problems += errors
+    sharing_problems += unheld_budgets(chains)
+    warnings += [
+        loaded.document.problem(("store",), why) for why in (*sharing_problems, *standing.differences)
+    ]
     if chains and plan is not None and plan.settings.keys_secret and plan.keys_file is None:
         why = "has no key file to share: set keys_file, or the file of api_key_auth"
         problems.append(loaded.document.problem(("store", "keys_secret_file"), why))
@@ -102,7 +124,18 @@ def build(
         frozenset(files.seen),
         topologies=topology.parsed,
         store=store,
+        limits=standing,
+        sharing_problems=tuple(sharing_problems),
     )
+
+
+@contextmanager
+def _store_problems(loaded: LoadedConfig, problems: list[ConfigProblem]) -> Iterator[None]:
+    """Add the error about a file beside the shared key file to *problems*."""
+    try:
+        yield
+    except FilterConfigError as unusable:
+        problems.append(loaded.document.problem(("store", "keys_secret_file"), unusable.why))
 
 
 def _store_plan(loaded: LoadedConfig, files: SecretReader, problems: list[ConfigProblem]) -> StorePlan | None:

@@ -7,6 +7,7 @@ answer has only a hash of each unreadable file's path.
 """
 
 import asyncio
+import errno
 import hashlib
 import os
 import socket
@@ -76,6 +77,15 @@ def gateway_cannot_read(config_file: Path, key_file: Path) -> bool:
             return _path_hash(key_file) in connection.recv(_MAX_ANSWER_BYTES).split()
     except OSError:
         return False
+
+
+def is_running(config_file: Path) -> bool:
+    """Return whether a gateway with this configuration file runs or drains here. False outside Linux."""
+    if sys.platform != "linux":
+        return False
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(0)
+        return connection.connect_ex(_address(config_file)) in (0, errno.EAGAIN)
 
 
 def _address(config_file: Path) -> bytes:

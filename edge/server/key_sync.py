@@ -1,6 +1,6 @@
-"""The background task that keeps a gateway's API key file in sync with the Redis or Valkey store.
+"""The background task that keeps a gateway's API keys and limits in sync with the Redis or Valkey store.
 
-`edge.keys.sharing` does the merging. New keys take effect when the key file is reloaded.
+`edge.keys.sharing` does the merging. New keys and limits take effect with the reload that their files cause.
 """
 
 import asyncio
@@ -12,8 +12,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from edge.filters.api_key_auth.key_file import revocations_file
+from edge.filters.api_key_auth.seen import seen_file
 from edge.keys.key_store import KeysUnchanged, list_keys
 from edge.keys.names import read_names
+from edge.keys.shared_limits import Author
+from edge.limits.cache import limits_file
+from edge.limits.rules import inherit
 from edge.server.first_sync import FirstSync
 from edge.server.key_revocation import api_key_filters
 from edge.server.runtime_config import RuntimeConfig
@@ -35,7 +39,7 @@ class KeySync:
         self._shared: SharedKeys | None = None
         self._synced: object = None
         self._listed: set[str] = set()
-        self._imported: set[str] = set()
+        self._dropped_at: object = None
         self._warnings: list[str] = []
         self._lock = asyncio.Lock()
         self._first: FirstSync | None = None
@@ -57,15 +61,22 @@ class KeySync:
             self._is_new = self._first.is_awaited or has_never_served
 
     def lacks_shared_keys(self, config: RuntimeConfig | None) -> bool:
-        """Return whether a new gateway has yet to fetch the shared store's API keys, or to load them."""
+        """Return whether a new gateway has yet to fetch the store's API keys and limits, or to load them."""
         if self._first is None or config is None or _shared_file(config) is None:
             return False
         if self._awaits_reload:
             missing = set(self._listed)
             for auth in api_key_filters(config).values():
                 missing.difference_update(digest.hex()[:8] for digest in auth.file_digests)
-            self._awaits_reload = bool(missing)
+            self._awaits_reload = bool(missing) or self._lacks_limits(config)
         return self._first.is_awaited or self._awaits_reload
+
+    def _lacks_limits(self, config: RuntimeConfig) -> bool:
+        if self._shared is None:
+            return False
+        limits = self._shared.limits
+        peers = [each.limits for each in limits.known.documents.values() if each.gateway != limits.own_id]
+        return inherit(config.limits.own, peers) != config.limits.inherited
 
     async def run(self, current: Callable[[], RuntimeConfig]) -> None:
         """Sync the current configuration's key file with the store regularly, until cancelled."""
@@ -103,13 +114,16 @@ class KeySync:
         from edge.store.connection import StoreFailure
 
         if self._shared is None:
-            self._shared = SharedKeys(plan, Path(plan.keys_file))
+            document = config.loaded.document
+            author = Author(Path(document.file), document.text, config.limits.published)
+            self._shared = SharedKeys(plan, Path(plan.keys_file), author)
         shared = self._shared
         try:
             state = (await shared.stamp(), _versions(shared.file), time.monotonic() // _FULL_SYNC_S)
+            warnings = self._warnings if state == self._synced else await self._merge(shared)
+            await shared.keep_alive()
             if state == self._synced:
                 return
-            warnings = await self._merge(shared)
             self._synced = state
             store.note_failure(self, None)
         except (StoreFailure, KeysUnchanged) as error:
@@ -118,6 +132,7 @@ class KeySync:
             self._synced = None
             warnings = [error.describe() if isinstance(error, StoreFailure) else str(error)]
             store.note_failure(self, str(error))
+            await self._drop_unimported(shared)
         for auth in api_key_filters(config).values():
             auth.revoke(shared.revoked)
         for warning in warnings:
@@ -126,33 +141,26 @@ class KeySync:
         self._warnings = warnings
 
     async def _merge(self, shared: SharedKeys) -> list[str]:
-        """Merge the key file with the store, and return warnings.
-
-        A key that is missing from the file is put back rather than revoked, since the file may be an old
-        backup.
-        """
-        missing = self._listed - await asyncio.to_thread(_key_ids, shared.file)
+        """Merge the key file with the store, and return warnings."""
         warnings = await shared.sync(is_new=self._is_new)
         self._listed = await asyncio.to_thread(_key_ids, shared.file)
         if self._is_new and self._first is not None:
             self._is_new = False
             self._awaits_reload = True
             self._first.end()
-        for key_id in sorted(missing & self._listed):
-            warnings.append(f"key {key_id} was put back into {shared.file}: use `praxis-edge key revoke`")
-        if shared.import_file is not None:
-            imported = await asyncio.to_thread(_key_ids, shared.import_file)
-            self._imported |= imported
-            for key_id in sorted((self._imported - imported) & self._listed):
-                warnings.append(
-                    f"key {key_id} has left {shared.import_file}, but works until `praxis-edge key revoke`"
-                )
         return warnings
+
+    async def _drop_unimported(self, shared: SharedKeys) -> None:
+        """Refuse the keys that have left the import file, although the store cannot be used."""
+        if shared.import_file is not None and _versions(shared.import_file) != self._dropped_at:
+            self._dropped_at = _versions(shared.import_file)
+            with suppress(KeysUnchanged):  # the reload reports an unreadable file
+                await asyncio.to_thread(shared.drop_unimported)
 
     async def close(self) -> None:
         shared = self._shared
         self._shared = None
-        self._synced = None
+        self._synced = self._dropped_at = None
         if shared is not None:
             await shared.close()
 
@@ -176,7 +184,7 @@ def _has_only_a_sites_first_key(keys_file: Path) -> bool:
 
 def _versions(keys_file: Path) -> list[tuple[int, int, int]]:
     versions = []
-    for file in (keys_file, revocations_file(keys_file)):
+    for file in (keys_file, revocations_file(keys_file), seen_file(keys_file), limits_file(keys_file)):
         with suppress(OSError):
             found = file.stat()
             versions.append((found.st_ino, found.st_ctime_ns, found.st_size))

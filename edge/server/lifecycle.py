@@ -17,6 +17,7 @@ from edge.clusters.freeze_monitor import FreezeMonitor
 from edge.clusters.health_check import HealthCheck, HealthCheckSettings
 from edge.clusters.health_state import HealthThresholds
 from edge.config.clusters import HealthCheck as CheckModel
+from edge.config.limits import NO_LIMITS
 from edge.config.model import Listener as ListenerModel
 from edge.config.networks import CidrSet
 from edge.config.short_expansion import ExpandedDocument
@@ -178,6 +179,10 @@ class Server:
         self.process.state.end()
         if self.config is not None and self.process.state.shared is None:
             warn_of_restart(self.config, config)
+        if config.limits.inherited != (self.config.limits.inherited if self.config else NO_LIMITS):
+            log.info(
+                "inherited limits changed", extra={"note": "; ".join(config.limits.describe()) or "none"}
+            )
         self.config = config
         self.retire_untrusted(self.process.wall())
 

@@ -10,6 +10,7 @@ from edge.chain import Chain
 from edge.clusters.build import ManagedCluster
 from edge.config.load import LoadedConfig
 from edge.filters.context import FilterStateStore
+from edge.limits.standing import Standing
 from edge.store.client import Store
 from edge.store.settings import StorePlan
 from edge.telemetry.log_writer import AccessLogSink
@@ -51,6 +52,8 @@ class RuntimeConfig:
     secrets: the files read by filters, such as API keys and backend credentials.
     topologies: the content of the topology files.
     store: the process's store client and this configuration's plan for it, if it has a `store`.
+    limits: the limits that the gateway publishes and inherits, if it shares keys.
+    sharing_problems: a message for each shared limit or key that needs the operator.
     """
 
     loaded: LoadedConfig
@@ -64,6 +67,8 @@ class RuntimeConfig:
     secrets: frozenset[Path] = frozenset()
     topologies: dict[Path, Topology] = field(default_factory=dict)
     store: tuple[Store, StorePlan] | None = None
+    limits: Standing = field(default_factory=Standing)
+    sharing_problems: tuple[str, ...] = ()
 
     def filters[F](self, kind: type[F]) -> list[F]:
         return [each for chain in self.chains.values() for each in chain.filters(kind)]

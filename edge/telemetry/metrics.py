@@ -44,6 +44,7 @@ REFUSALS = (
     "internal_error",
     "invalid_body",
     "invalid_session",
+    "invalid_user",
     "method_not_allowed",
     "method_not_supported",
     "model_not_allowed",

@@ -101,7 +101,7 @@ class Supervisor:
             try:
                 self._sockets = sockets.bind(self.config.loaded.gateway.listeners, {})
                 pages = SupervisorEndpoints(self.pool, reloader, self._families, self._set_draining)
-                await endpoints.serve(stack, self.config, pages)
+                await endpoints.serve_after_predecessor(stack, self.config, pages)
             except OSError as error:
                 return error
             async with asyncio.TaskGroup() as group:

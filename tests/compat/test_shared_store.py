@@ -1,4 +1,4 @@
-"""Two released gateways that share keys and spend are upgraded one after the other."""
+"""Two released gateways that share keys and spend are upgraded one after the other. One states no budget."""
 
 import asyncio
 import subprocess
@@ -37,9 +37,12 @@ class Gateway(ExitStack):
         return subprocess.check_output(argv, cwd=tree, text=True).strip()
 
     def spent(self, key):
+        return self.spend(key).get("usd")
+
+    def spend(self, key):
         url = f"http://127.0.0.1:{self.port}/v1/spend"
         reply = httpx.get(url, headers={"Authorization": f"Bearer {key}"}, timeout=60, verify=False)
-        return reply.json()["month"]["usd"] if reply.is_success else None
+        return reply.json()["month"] if reply.is_success else {}
 
     def ask(self, key):
         url = f"http://127.0.0.1:{self.port}/v1/chat/completions"
@@ -50,7 +53,10 @@ class Gateway(ExitStack):
 async def test_a_rolling_upgrade_keeps_keys_revocations_and_budgets(tmp_path):
     async with backend(lambda _, wire: wire.send(USES_100)) as api:
         dollar_an_answer = {"input_price": 10_000, "output_price": 10_000}
-        server = {"url": f"http://127.0.0.1:{api.port}", "spending": dollar_an_answer}
+        server = {
+            "url": f"http://127.0.0.1:{api.port}",
+            "spending": dollar_an_answer | {"usd_per_month": 100},
+        }
         with redis_server(tmp_path) as store:
             settings = {
                 "keys_file": "keys.json",
@@ -63,7 +69,8 @@ async def test_a_rolling_upgrade_keeps_keys_revocations_and_budgets(tmp_path):
 
 def upgrade(folder, settings):
     released = release.source(release.NEWEST)
-    with Gateway(folder / "one", settings) as one, Gateway(folder / "two", settings) as two:
+    unlimited = {name: value for name, value in settings.items() if name != "usd_per_month"}
+    with Gateway(folder / "one", settings) as one, Gateway(folder / "two", unlimited) as two:
         alice, bob = (one.key(released, "create", name) for name in ("alice", "bob"))
         one.restart(released)
         two.restart(released)
@@ -72,12 +79,17 @@ def upgrade(folder, settings):
         until(lambda: one.spent(alice) == two.spent(alice) == 2, "the spend is saved before the kill")
 
         one.restart(release.ROOT)
+        webui = one.key(release.ROOT, "create", "webui", "--users-from", "X-User")
         one.key(release.ROOT, "revoke", "bob")
         until(lambda: two.ask(bob) == 401, "the released gateway follows the revocation")
-        assert [one.ask(alice), two.ask(alice)] == [200, 200]
+        assert [one.ask(alice), two.ask(alice), two.ask(webui)] == [200, 200, 200]
         until(lambda: one.spent(alice) == two.spent(alice) == 4, "both releases count all spend")
 
         two.restart(release.ROOT)
         assert two.ask(alice) == 200
         until(lambda: one.spent(alice) == two.spent(alice) == 5, "the budget is used up")
+        until(lambda: two.spend(alice)["budget_usd"] == 5, "the upgraded gateway inherits the budget")
         assert [two.ask(alice), one.ask(alice), two.ask(bob)] == [429, 429, 401]
+
+        one.restart(released)  # on the files that this release has written
+        assert [one.ask(webui), one.ask(alice), two.ask(alice)] == [200, 429, 429]

@@ -20,7 +20,9 @@ import pytest
 import yaml
 
 from edge.wire import active_request
+from tests.edge.kit.gateway_process import until
 from tests.edge.kit.in_process_gateway import write
+from tests.kit.ports import free_port
 
 TEXT = """
 listeners:
@@ -180,6 +182,32 @@ def test_a_stalled_log_reader_blocks_neither_requests_nor_shutdown(tmp_path: Pat
 @pytest.mark.slow
 def test_checking_and_dumping_exclude_each_other(tmp_path: Path) -> None:
     assert run("-c", str(tmp_path / "x"), "-t", "-T").returncode == 2
+
+
+@pytest.mark.slow
+def test_a_new_process_serves_at_once_and_waits_for_its_predecessors_admin_port(tmp_path: Path) -> None:
+    port, ready = free_port(), f"http://127.0.0.1:{free_port()}/readyz"
+    with socket.create_server(("127.0.0.1", 0)) as silent, httpx.Client(verify=False, timeout=60) as client:
+        config = {
+            "listen": f"127.0.0.1:{port}",
+            "admin": {"address": httpx.URL(ready).netloc.decode()},
+            "models": [{"name": "m", "servers": [f"http://127.0.0.1:{silent.getsockname()[1]}"]}],
+        }
+        file = write(tmp_path, json.dumps(config))
+        with serving(file) as (old, _), socket.create_connection(("127.0.0.1", port)) as waiting:
+            until(lambda: client.get(ready).is_success, "the old process is ready")
+            head = b"POST /v1/completions HTTP/1.1\r\nHost: localhost\r\nContent-Length: 14\r\n\r\n"
+            waiting.sendall(head + b'{"model": "m"}')
+            with silent.accept()[0]:  # the request that keeps the old process draining
+                old.terminate()
+                next_line(old, "draining")
+                with serving(file) as (new, _):
+                    next_line(new, "waiting for the admin ports")
+                    assert client.get(f"http://127.0.0.1:{port}/v1/models").is_success
+                    old.terminate()
+                    until(lambda: client.get(ready).is_success, "the new process has the port")
+                    new.terminate()
+                    assert new.wait() == 0
 
 
 @pytest.mark.slow

@@ -99,6 +99,21 @@ async def test_an_edge_books_a_provider_gateways_rename_and_reprice_leaves_that_
         assert (spend["usd"], spend["unpriced_requests"]) == (pytest.approx(sum(gateway.vendor.bill)), 0)
 
 
+@pytest.mark.parametrize("form", ["short", "full", "grid"])
+@in_virtual_time
+async def test_reprice_keeps_the_charges_from_before_a_change_of_model(tmp_path, form, capfd):
+    billed = 0
+    for model in (MINI, PRO):
+        async with PricedGateway(tmp_path, OPENAI, {model: {}}, 100, {model: "chat"}) as gateway:
+            await gateway.start(form, RATES)
+            assert await gateway.ask(Call(model, "word" * 100, 0, 100, False)) == 200
+            billed += sum(gateway.vendor.bill)
+            await gateway.spend()
+            reprice(gateway)
+            assert (await gateway.spend())["usd"] == pytest.approx(billed)
+    assert capfd.readouterr().out.count("`model` has changed") == 1
+
+
 @pytest.mark.parametrize("form", ["short", "grid"])
 @in_virtual_time
 async def test_a_vendors_own_copy_of_the_header_changes_no_price(tmp_path, form):

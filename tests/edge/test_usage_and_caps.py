@@ -465,7 +465,8 @@ async def test_output_that_never_passes_is_estimated_or_refused(tmp_path, answer
 @pytest.mark.parametrize(
     ("reported", "usd"),
     [
-        ({"cost": 0}, 0),
+        ({"cost": 0.1}, 0.1),
+        ({"cost": 0}, 0.25),  # a reseller may pass on a 0, and bill by its own prices
         ({"cost": 0.1, "is_byok": True, "cost_details": {"upstream_inference_cost": 2}}, 2.1),
     ],
 )

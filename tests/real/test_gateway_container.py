@@ -47,7 +47,7 @@ def test_a_key_that_the_folders_owner_revokes_stops_working(installed_docker, tm
 
     as_owner = f'docker run --rm --network none -u {USER}:{USER} -v "$PWD:/own" -w /own {image} praxis-edge'
     (line,) = blocks("docs/guides/gateway/standalone-gateway.md#docker-and-kubernetes", "sh")
-    line = line.replace("--name gateway", f"--name {name}").replace("-p 4000", f"-p 127.0.0.1:{port}")
+    line = line.replace("--name gateway", f"--name {name}").replace(":4000:", f":{port}:")
     key = run(f"{as_owner} key create alice")
     try:
         run(line.replace("praxis-grid/praxis:dev", image))

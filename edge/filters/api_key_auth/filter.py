@@ -16,8 +16,9 @@ from typing import ClassVar, Final
 from edge.chain import Exchange, Response, Traits, refuse
 from edge.filters.api_key_auth.key_file import parse_keys, read_revoked, revocations_file
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, FailureLimit, Options
+from edge.filters.api_key_auth.people import person_tenant, read_user_headers, users_file
 from edge.filters.context import FilterContext
-from edge.filters.secret_reader import FilterConfigError
+from edge.filters.secret_reader import FilterConfigError, SecretReader
 from edge.filters.token_bucket import TokenBuckets, address_key, token_buckets
 
 _AUTHORIZATION: Final = b"authorization"
@@ -50,6 +51,7 @@ class ApiKeyAuth(_FilterMetadata):
     filter_id: identifies the filter across reloads.
     file_digests: the SHA-256 digests of the keys that came from the key file.
     limits: (expiry in Unix seconds, allowed models) by key digest, for the keys that have either limit.
+    user_headers: the header that names the person, by the digest of each key that several people use.
     known: bounded cache of (tenant, key, digest) by valid header value, dropped on reload.
     """
 
@@ -65,6 +67,7 @@ class ApiKeyAuth(_FilterMetadata):
     limits: dict[bytes, tuple[float, frozenset[str] | None]]
     wall: Callable[[], float]
     file: str | None = None
+    user_headers: dict[bytes, bytes] = field(default_factory=dict)
     known: dict[bytes, tuple[str, bytes, bytes]] = field(default_factory=dict)
 
     @classmethod
@@ -90,6 +93,7 @@ class ApiKeyAuth(_FilterMetadata):
             limits=_limits(keys),
             wall=context.wall,
             file=options.file,
+            user_headers=_user_headers(context, options.file) if options.file else {},
         )
 
     def revoke(self, digests: Iterable[bytes]) -> None:
@@ -114,14 +118,20 @@ class ApiKeyAuth(_FilterMetadata):
         exchange.tenant = tenant
         exchange.api_key = digest
         _strip_key(fields, key)
+        if self.user_headers and digest in self.user_headers:
+            refusal = _name_person(exchange, tenant, self.user_headers[digest])
+            if refusal is not None:
+                return refusal
         return self._apply_limits(exchange, digest) if self.limits else None
 
     def on_recheck(self, exchange: Exchange) -> Response | None:
         digest = exchange.api_key
         if digest is None:
             return self._without_key(exchange)
-        exchange.tenant = self.tenants.get(digest)
-        if exchange.tenant is None:
+        tenant = self.tenants.get(digest)
+        if tenant is None or tenant != exchange.key_tenant:  # otherwise the request stays its person's
+            exchange.tenant, exchange.key_tenant = tenant, None
+        if tenant is None:
             return refuse(exchange, 401, "unauthorized", fields=_CHALLENGE)
         return self._apply_limits(exchange, digest)
 
@@ -175,6 +185,25 @@ class ApiKeyAuth(_FilterMetadata):
             self.known.clear()
         self.known[sent] = tenant, key, digest
         return tenant, key, digest
+
+
+def _name_person(exchange: Exchange, key_tenant: str, header: bytes) -> Response | None:
+    """Make the person in *header* the request's tenant, and keep the address from the upstream."""
+    sent = exchange.request.fields.pop(header, None)
+    if sent is None:
+        return None
+    person = person_tenant(key_tenant, sent)
+    if person is None:
+        why = f"The header {header.decode()} must have one email address or user name."
+        return refuse(exchange, 400, "invalid_user", why)
+    exchange.tenant, exchange.key_tenant = person, key_tenant
+    return None
+
+
+def _user_headers(context: FilterContext, file: str) -> dict[bytes, bytes]:
+    context.files.watch_optional(users_file(file))
+    headers = read_user_headers(file, SecretReader())
+    return {bytes.fromhex(digest): header.lower().encode() for digest, header in headers.items()}
 
 
 def _strip_key(fields: dict[bytes, bytes], key: bytes) -> None:

@@ -51,9 +51,12 @@ def render_keys(keys: Iterable[ApiKey]) -> bytes:
 
 
 def revocations_file(keys_file: Path | str) -> Path:
-    """Return the path of the list of revoked keys, which is beside the real key file.
+    """Return the path of the list of revoked keys, which has the SHA-256 of one on each line."""
+    return file_beside(keys_file, "revoked")
 
-    The list has the SHA-256 of one revoked key on each line.
+
+def file_beside(keys_file: Path | str, suffix: str) -> Path:
+    """Return the path of the file `KEYFILE.SUFFIX`, which is beside the real key file.
 
     Links to directories stay in the path, because the kubelet moves a mounted Secret at each update.
     """
@@ -63,7 +66,7 @@ def revocations_file(keys_file: Path | str) -> Path:
             file = file.parent / file.readlink()
         except OSError:  # not a link
             break
-    return Path(f"{file}.revoked")
+    return Path(f"{file}.{suffix}")
 
 
 def read_revoked(keys_file: Path | str, reader: SecretReader) -> set[str]:

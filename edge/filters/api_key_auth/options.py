@@ -113,7 +113,7 @@ class FailureLimit(StrictModel):
 class Options(StrictModel):
     """Options of the `api_key_auth` filter.
 
-    Needs `file` or `keys`. Error statuses: 401, 429.
+    Needs `file` or `keys`. Error statuses: 400, 401, 429.
 
     file: a JSON file, `{"keys": [{"sha256": "HASH", "tenant": "NAME"}]}`, of up to 8 MiB: at least 10,000
         keys. `praxis-edge key create` adds one.

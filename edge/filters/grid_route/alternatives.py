@@ -25,7 +25,7 @@ def has_alternative_now(exchange: Exchange) -> bool:
     for step in chain.steps if isinstance(chain, Chain) else ():
         routing = getattr(step.filter, "routing", None)
         if isinstance(routing, RoutingState) and (step.applies is None or step.applies(exchange)):
-            snapshot = routing.snapshot_for(exchange.tenant, model)
+            snapshot = routing.snapshot_for(exchange, model)
             affordable = None if snapshot is None else within_budget(exchange, snapshot, model)
             return affordable is not None and has_alternative(exchange, routing, affordable, model)
     return False

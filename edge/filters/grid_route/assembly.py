@@ -3,6 +3,7 @@
 import random
 from functools import partial
 
+from edge.config.limits import EGRESS
 from edge.filters.context import FilterContext
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.options import Options
@@ -21,6 +22,31 @@ from edge.routing.prompts.prefix_index import PrefixIndex
 from edge.routing.restrictions import Restrictions
 from edge.routing.select import SelectionPolicy, Spread
 from edge.routing.sessions.bindings import BindingLimits, SessionBindings
+from grid.contract.vendor_urls import is_vendors_api
+
+
+def context_lengths(options: Options, context: FilterContext) -> dict[str, int]:
+    """Return each model's context in tokens: the stated one, or else the smallest declared one."""
+    lengths: dict[str, int] = {}
+    for upstream in context.topology.upstreams.values() if context.topology else ():
+        for model, tokens in upstream.context_windows:
+            lengths[model] = min(tokens, lengths.get(model, tokens))
+    return lengths | options.context_lengths
+
+
+def vendor_clusters(options: Options, context: FilterContext) -> frozenset[str]:
+    """Return the static candidates' clusters that an inherited egress rule bars, besides the `external` ones.
+
+    A file without an egress rule need not say which candidates are a third party's.
+    """
+    if EGRESS not in context.inherited.settings:
+        return frozenset()
+    barred = set()
+    for each in options.candidates:
+        cluster = context.clusters.get(each.cluster)
+        if each.external is None or (cluster is not None and is_vendors_api(cluster.url)):
+            barred.add(each.cluster)
+    return frozenset(barred)
 
 
 def build_state(

@@ -296,7 +296,7 @@ class RequestFailover:
             return outcome
         if not self._adopt(outcome):
             return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
-        snapshot = outcome.snapshot_for(exchange.tenant, self._model)
+        snapshot = outcome.snapshot_for(exchange, self._model)
         if snapshot is None:
             return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
         affordable = within_budget(exchange, snapshot, self._model)

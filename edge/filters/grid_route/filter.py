@@ -14,7 +14,13 @@ from urllib.parse import unquote_to_bytes
 from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, refuse
 from edge.filters.context import FilterContext
 from edge.filters.failure_policy import discourage_long_retry
-from edge.filters.grid_route.assembly import build_balancing, build_state, share_bindings
+from edge.filters.grid_route.assembly import (
+    build_balancing,
+    build_state,
+    context_lengths,
+    share_bindings,
+    vendor_clusters,
+)
 from edge.filters.grid_route.balanced import start_failover
 from edge.filters.grid_route.budget import over_budget, within_budget
 from edge.filters.grid_route.directed_probe import route_probe
@@ -83,6 +89,7 @@ class GridRoute(_FilterMetadata):
     tools: McpEndpoint
     responses: StoredResponses | None = None
     restrictions: Restrictions | None = None
+    lengths: dict[str, int] = field(default_factory=dict)
     safe_names: set[bytes] = field(default_factory=set)
 
     @classmethod
@@ -109,7 +116,7 @@ class GridRoute(_FilterMetadata):
             writes=frozenset({"cluster", "candidate", "session", "decision", "credential"}),
         )
         header = affinity.session_header.lower().encode() if affinity else b""
-        restrictions = options.restrictions()
+        restrictions = options.restrictions(context.inherited, vendor_clusters(options, context))
         routing = build_state(options, view, file.accepted if file else OverlayStore(), restrictions, context)
         if affinity and affinity.is_shared(has_store=context.store is not None):
             routing.shared = share_bindings(routing, context)
@@ -129,7 +136,10 @@ class GridRoute(_FilterMetadata):
             context.filter_id, ToolCatalog, partial(ToolCatalog, context.now)
         )
         tools = McpEndpoint(routing, catalog)
-        return cls(options, file, view, routing, affinity, header, traits, tools, responses, restrictions)
+        lengths = context_lengths(options, context)
+        return cls(
+            options, file, view, routing, affinity, header, traits, tools, responses, restrictions, lengths
+        )
 
     def on_body(self, exchange: Exchange) -> Response | None:
         if exchange.next_upstream is not None:
@@ -177,7 +187,7 @@ class GridRoute(_FilterMetadata):
             return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
         if self.restrictions is not None:
             model = exchange.model
-            snapshot = self.restrictions.snapshot_for(snapshot, exchange.tenant, model)
+            snapshot = self.restrictions.snapshot_for(snapshot, exchange.tenant, model, exchange.key_tenant)
             # Each attempt rewrites the body, so reject one that cannot be rewritten before the first.
             if model is not None and model in self.restrictions.logical_models:
                 invalid = replace_model_or_refuse(exchange, model)
@@ -330,8 +340,8 @@ class GridRoute(_FilterMetadata):
         granted = None if exchange.allowed_models is None else AllowedModels(exchange.allowed_models)
         names = routable(snapshot, granted, self.routing.rules.policy)
         if path == _MODELS:
-            return list_response(names, self.options.context_lengths)
+            return list_response(names, self.lengths)
         name = unquote_to_bytes(path[len(_MODELS) + 1 :]).decode(errors="replace")
         if name not in names:
             return refusal(exchange, Reason.UNKNOWN)
-        return model_response(name, self.options.context_lengths)
+        return model_response(name, self.lengths)

@@ -7,6 +7,7 @@ from pydantic import Field, model_validator
 
 from edge.config.expand import FilePath, Identity
 from edge.config.headers import HeaderName
+from edge.config.limits import EGRESS, NO_LIMITS, REGIONS, Limits, Setting, Value, name_list, read_setting
 from edge.config.strict import StrictModel
 from edge.routing.attempts import MAX_ATTEMPTS
 from edge.routing.freshness import AgePolicy, HardExpiry
@@ -241,7 +242,8 @@ class Options(StrictModel):
     model_header: json_body_field's header, which is updated when a logical model is resolved.
     provider_hop_clusters: the clusters that are provider gateways, which get the `x-ai-routing-*` headers.
     required_models: readiness requires all of these to be routable; if empty, any one model.
-    context_lengths: the tokens that fit in each model's context, which `/v1/models` tells clients.
+    context_lengths: the tokens that fit in each model's context, which `/v1/models` tells clients. In a grid,
+        the default is the smallest `contextWindow` of its providers.
     sites: restricts the sites that may serve requests.
     spread: how requests without a session are distributed among equal candidates.
     fallback_when_too_long: a prompt that does not fit in a server's context goes on to the next candidate,
@@ -299,19 +301,38 @@ class Options(StrictModel):
     logical_models: dict[ModelName, LogicalModelOptions] = Field(default_factory=dict, max_length=1024)
     route_classes: dict[Text, RouteClassOptions] = Field(default_factory=dict)
 
-    def restrictions(self) -> Restrictions | None:
-        """Build the tenants' restrictions and the logical models; None if neither is configured."""
-        shared = cache(RouteClass)
-
-        def route_class(tenant: str) -> RouteClass:
-            regions = _as_set(self.tenant_regions.get(tenant, self.default_regions))
-            egress = self.tenant_external_egress.get(tenant, self.default_external_egress)
-            return shared(regions, external_egress=egress == "allow")
-
-        tenants = {
-            tenant: route_class(tenant) for tenant in (*self.tenant_regions, *self.tenant_external_egress)
+    def limits(self) -> dict[str, Setting]:
+        """Return the tenants' regions and egress rules, by the setting's name."""
+        regions = {tenant: name_list(names) for tenant, names in self.tenant_regions.items()}
+        default_regions = None if self.default_regions is None else name_list(self.default_regions)
+        egress = {tenant: _egress_limit(rule) for tenant, rule in self.tenant_external_egress.items()}
+        return {
+            REGIONS: read_setting(REGIONS, default_regions, regions),
+            EGRESS: read_setting(EGRESS, _egress_limit(self.default_external_egress), egress),
         }
-        default = None if route_class("") == RouteClass() else route_class("")
+
+    def restrictions(
+        self, inherited: Limits = NO_LIMITS, vendor_clusters: frozenset[str] = frozenset()
+    ) -> Restrictions | None:
+        """Build the tenants' restrictions and the logical models; None if neither is configured.
+
+        *vendor_clusters* count as outside the grid, whatever their candidates say.
+        """
+        regions, egress = (inherited.narrow(name, own) for name, own in self.limits().items())
+
+        @cache
+        def route_class(allowed: Value, rule: Value) -> RouteClass:
+            names = frozenset(allowed) if isinstance(allowed, tuple) else None
+            barred = frozenset[str]() if rule is None else vendor_clusters
+            return RouteClass(names, external_egress=rule is None, barred_clusters=barred)
+
+        tenants, people = {}, {}
+        for name in regions.tenants | egress.tenants:
+            tenants[name] = route_class(regions.of(name), egress.of(name))
+            if "/" in name:
+                people[name] = route_class(regions.of_person(REGIONS, name), egress.of_person(EGRESS, name))
+        has_default = regions.default is not None or egress.default is not None
+        default = route_class(regions.default, egress.default) if has_default else None
         if not tenants and default is None and not self.logical_models:
             return None
         classes = {name: given.route_class for name, given in self.route_classes.items()}
@@ -324,6 +345,7 @@ class Options(StrictModel):
                 )
                 for name, given in self.logical_models.items()
             },
+            people,
         )
 
     @property
@@ -412,6 +434,10 @@ class Options(StrictModel):
         if self.overlay_file is None and (self.expected_overlay_scope or self.reload):
             raise ValueError("expected_overlay_scope and reload need overlay_file")
         return self
+
+
+def _egress_limit(rule: Egress) -> Value:
+    return "deny" if rule == "deny" else None
 
 
 def _as_set(names: list[str] | None) -> Regions:

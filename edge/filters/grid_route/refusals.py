@@ -17,6 +17,9 @@ def refusal(exchange: Exchange, reason: Reason) -> Response:
             return refuse(exchange, 503, "no_eligible_provider", why, retry_after_s=1)
         case Reason.FORBIDDEN:
             return refuse(exchange, 403, "model_not_allowed", param="model")
+        case Reason.NOT_RESIDENT:  # the status stays 503, since an allowed provider may only be down
+            why = "No provider of this model is available within your allowed regions and vendors."
+            return refuse(exchange, 503, "no_eligible_provider", why, retry_after_s=1)
         case Reason.UNKNOWN:
             return refuse(exchange, 404, "model_not_found", "The model does not exist.", param="model")
         case Reason.EXPIRED:

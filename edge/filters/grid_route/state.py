@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
+from edge.chain import Exchange
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.outlier_detector import OutlierDetector
 from edge.filters.grid_route.queue_scheduler import QueueScheduler
@@ -116,7 +117,7 @@ class RoutingState:
         turn = self.turns[model] = self.turns.get(model, -1) + 1
         return turn
 
-    def snapshot_for(self, tenant: str | None, model: str) -> Snapshot | None:
+    def snapshot_for(self, exchange: Exchange, model: str) -> Snapshot | None:
         """Return the current routing snapshot, reduced to the candidates that *tenant* may use for *model*.
 
         Returns None if no overlay has been loaded yet.
@@ -124,7 +125,7 @@ class RoutingState:
         snapshot = self.view.snapshot
         if snapshot is None or self.restrictions is None:
             return snapshot
-        return self.restrictions.snapshot_for(snapshot, tenant, model)
+        return self.restrictions.snapshot_for(snapshot, exchange.tenant, model, exchange.key_tenant)
 
     def serves(self, snapshot: Snapshot) -> bool:
         """Return whether requests may be routed by *snapshot*.

@@ -182,7 +182,7 @@ class StoredResponses:
         have it, and otherwise 503.
         """
         if exhausted_name(exchange, snapshot):
-            with_paid = self.routing.snapshot_for(exchange.tenant, model)
+            with_paid = self.routing.snapshot_for(exchange, model)
             if with_paid is not None and self._holder(with_paid, stored, model) is not None:
                 return over_budget(exchange, snapshot)
         if self._holder(snapshot, stored, stored.model) is not None:

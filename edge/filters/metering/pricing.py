@@ -26,6 +26,8 @@ from edge.money.prices.units import TOOL_CALLS, Tier, Units, read_report, within
 from edge.money.storage.charges import Basis, Charge
 from edge.money.tenant_spend import SpendCounter
 from edge.money.tokens.token_usage import Tokens
+from grid.contract.listings import reports_costs
+from grid.contract.vendor_urls import vendor_id
 
 _LARGEST_CONTEXT: Final = 1_000_000
 _TEXT_INPUTS: Final = ("input_tokens", "cache_write_tokens", "cache_write_1h_tokens")
@@ -120,6 +122,15 @@ def final_charges(
     else:
         charges[Basis.COST] = replace(reported, usd=meter.reported_usd)
     return {basis: charge for basis, charge in charges.items() if charge != Charge()}
+
+
+def discard_resold_zero(meter: TokenMeter, vendor: str, url: str) -> None:
+    """Forget a reported cost of 0, unless the API at *url* is known to report what it bills.
+
+    A reseller bills by its own prices, and may pass on the model maker's field with 0 in it.
+    """
+    if meter.reported_usd == 0 and not reports_costs(vendor or vendor_id(url), url):
+        meter.reported_usd = None
 
 
 def total_usd(charges: dict[Basis, Charge]) -> float:

@@ -11,8 +11,10 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, McpMessage, Response, Traits, refuse
+from edge.config.limits import MODELS, Setting, Value
 from edge.filters.context import FilterContext
 from edge.filters.model_authorization.options import Options
+from grid.contract.names import entry_name
 
 _CACHE_SIZE: Final = 1024
 _ALL_MODELS: Final = "*"
@@ -47,22 +49,32 @@ class _FilterMetadata:
 
 @dataclass(frozen=True, slots=True)
 class ModelAuthorization(_FilterMetadata):
+    """The filter of model and tool grants.
+
+    people: the grants of the people behind a key who have an entry, narrowed by those of their key.
+    tools: the tool patterns by tenant; None in a filter that only applies inherited model grants.
+    """
+
     grants: Mapping[str, ModelGrant]
     default: ModelGrant
-    tools: Mapping[str, ModelGrant] = field(default_factory=dict)
+    people: Mapping[str, ModelGrant]
+    tools: Mapping[str, ModelGrant] | None
 
     @classmethod
-    def build(cls, options: Options, _: FilterContext) -> ModelAuthorization:
-        return cls(
-            {tenant: _grant(given) for tenant, given in options.tenants.items()},
-            _grant(options.default),
-            {tenant: _grant(given) for tenant, given in options.tools.items()},
-        )
+    def build(cls, options: Options, context: FilterContext) -> ModelAuthorization:
+        tools = {tenant: _grant(tuple(given)) for tenant, given in options.tools.items()}
+        return cls.of_models(context.inherited.narrow(MODELS, options.grants()), tools)
+
+    @classmethod
+    def of_models(cls, models: Setting, tools: Mapping[str, ModelGrant] | None = None) -> ModelAuthorization:
+        grants = {tenant: _grant(patterns) for tenant, patterns in models.tenants.items()}
+        people = {name: _grant(models.of_person(MODELS, name)) for name in models.tenants if "/" in name}
+        return cls(grants, _grant(models.default), people, tools)
 
     def on_body(self, exchange: Exchange) -> Response | None:
         if exchange.mcp is not None:
             return self._authorize_tool(exchange, exchange.mcp)
-        grant = self.grants.get(exchange.tenant or "", self.default)
+        grant = _find(self.grants, self.people, exchange) or self.default
         exchange.allowed_models = grant.patterns
         model = exchange.logical_model or exchange.model
         if model is None:
@@ -77,7 +89,9 @@ class ModelAuthorization(_FilterMetadata):
         return self.on_body(exchange)
 
     def _authorize_tool(self, exchange: Exchange, message: McpMessage) -> Response | None:
-        grant = self.tools.get(exchange.tenant or "")
+        if self.tools is None:
+            return None
+        grant = _find(self.tools, self.tools, exchange)
         if grant is None or (message.tool is not None and not grant.covers(message.tool)):
             return refuse(
                 exchange, 403, "tool_not_allowed", "The tool does not exist or you do not have access to it."
@@ -86,7 +100,19 @@ class ModelAuthorization(_FilterMetadata):
         return None
 
 
-def _grant(patterns: list[str]) -> ModelGrant:
+def _find(
+    grants: Mapping[str, ModelGrant], people: Mapping[str, ModelGrant], exchange: Exchange
+) -> ModelGrant | None:
+    """Return the grant of the request's tenant, or None if it has no entry."""
+    key_tenant = exchange.key_tenant
+    if key_tenant is not None and exchange.tenant in people:
+        return people[exchange.tenant or ""]
+    name = entry_name(grants, key_tenant or exchange.tenant or "")
+    return None if name is None else grants[name]
+
+
+def _grant(value: Value) -> ModelGrant:
+    patterns = value if isinstance(value, tuple) else (_ALL_MODELS,)
     parts = [".*".join(map(re.escape, pattern.split("*"))) for pattern in patterns]
     # Without patterns nothing matches, not even the empty name.
     return ModelGrant(frozenset(patterns), re.compile("|".join(parts) if parts else r"(?!)", re.DOTALL))

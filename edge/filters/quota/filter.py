@@ -13,12 +13,13 @@ from functools import partial
 from typing import ClassVar, Final
 
 from edge.chain import WAIT, Exchange, Reply, Response, Traits, refuse
+from edge.config.limits import Value
 from edge.filters.context import FilterContext
 from edge.filters.metering.fields import with_usage
 from edge.filters.metering.meter import TokenMeter
-from edge.filters.metering.pricing import add_to_spend, final_charges, total_usd
+from edge.filters.metering.pricing import add_to_spend, discard_resold_zero, final_charges, total_usd
 from edge.filters.metering.usage_event import UsageEventRemover
-from edge.filters.quota.options import Limits, Options
+from edge.filters.quota.options import Options
 from edge.filters.quota.state import UNLIMITED, Allowance, Usage, WindowCounts
 from edge.filters.quota.sync import QuotaSync, probe
 from edge.filters.quota.worker_counts import WorkerCounts
@@ -86,7 +87,7 @@ class Quota(_FilterMetadata):
 
     `sync` shares the counts with other gateways through the store. Without a store, `workers` shares them
     between this gateway's worker processes. Both are None for a single process without a store. `spend` is
-    None unless the filter has prices.
+    None unless the filter has prices. `urls` has the URL of each cluster.
     """
 
     options: Options
@@ -99,6 +100,8 @@ class Quota(_FilterMetadata):
     prices: ModelPrices
     metrics: EdgeMetrics
     wall: Callable[[], float]
+    filter_id: str
+    urls: dict[str, str]
     charges: dict[Exchange, Charge] = field(default_factory=dict)
 
     @classmethod
@@ -112,7 +115,8 @@ class Quota(_FilterMetadata):
             sync = state.get_or_create(
                 key.decode(), QuotaSync, partial(QuotaSync, store, counts, key, context.wall)
             )
-            plan.users.append(sync)
+            if sync not in plan.users:  # an inherited quota has a filter for each listener
+                plan.users.append(sync)
             plan.probes.append(probe(plan.key("probe:quota")))
         elif state.shared is not None:
             workers = state.get_or_create(name, WorkerCounts, partial(WorkerCounts, state.shared, name))
@@ -123,10 +127,22 @@ class Quota(_FilterMetadata):
         # An upstream that has reported a cost is known not to be free. That knowledge is carried over, so
         # that a reload does not make it count as free again.
         prices.cost_reporters = first_prices.cost_reporters
-        tenants = {limited_name(name): _allowance(each, options) for name, each in options.tenants.items()}
-        default = _allowance(options.default, options)
+        default, tenants = _allowances(options, context)
+        metrics, wall = context.metrics, context.wall
+        urls = {name: cluster.url for name, cluster in context.clusters.items()}
         return cls(
-            options, default, tenants, counts, sync, workers, spend, prices, context.metrics, context.wall
+            options,
+            default,
+            tenants,
+            counts,
+            sync,
+            workers,
+            spend,
+            prices,
+            metrics,
+            wall,
+            context.filter_id,
+            urls,
         )
 
     def on_body(self, exchange: Exchange) -> Response | None:
@@ -289,6 +305,7 @@ class Quota(_FilterMetadata):
         if meter.usd is None and used:
             prices = last_prices(meter.quota_prices, exchange.model or "")
             if prices is not None:
+                discard_resold_zero(meter, "", self.urls.get(exchange.cluster or "", ""))
                 meter.usd = total_usd(final_charges(meter, prices, self.wall()))
         if not add_to_spend(meter, exchange.tenant or "", spend):
             self.metrics.unpriced_tokens.add(by=used)
@@ -337,13 +354,21 @@ class Quota(_FilterMetadata):
         return refuse(exchange, 429, "quota_exceeded", why, retry_after_s=wait_s)
 
 
-def _allowance(limits: Limits, options: Options) -> Allowance:
-    given = limits.model_fields_set
-    return Allowance(
-        (limits if "requests" in given else options.default).requests,
-        (limits if "tokens" in given else options.default).tokens,
-        options.overshoot_percent,
-    )
+def _allowances(options: Options, context: FilterContext) -> tuple[Allowance, dict[str, Allowance]]:
+    """Return the default allowance and those of single tenants, narrowed by a peer's quota with this ID."""
+    settings = options.limits()
+    if (context.filter_id, options.window_secs) in context.inherited.quotas:
+        settings = {name: context.inherited.narrow(name, own) for name, own in settings.items()}
+    requests, tokens = settings.values()
+    percent = options.overshoot_percent
+    tenants = {}
+    for name in requests.tenants | tokens.tenants:
+        tenants[name] = Allowance(_count(requests.of(name)), _count(tokens.of(name)), percent)
+    return Allowance(_count(requests.default), _count(tokens.default), percent), tenants
+
+
+def _count(value: Value) -> int | None:
+    return value if isinstance(value, int) else None
 
 
 def _unavailable(exchange: Exchange) -> Response:

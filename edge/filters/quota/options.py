@@ -4,8 +4,10 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from edge.config.limits import QUOTA_UNITS, Setting, Value, quota_setting
 from edge.config.spending import Price
 from edge.config.strict import StrictModel, rule
+from grid.contract.names import limited_name
 
 Amount = Annotated[int, Field(ge=0, le=10**13)]
 Text = Annotated[str, Field(min_length=1, max_length=256)]
@@ -48,6 +50,17 @@ class Options(StrictModel):
     bytes_per_token: Annotated[int, Field(ge=1, le=16)] = 4
     request_usage: bool = True
     prices: dict[Text, Price] = Field(default_factory=dict, max_length=10_000)
+
+    def limits(self) -> dict[str, Setting]:
+        """Return the limits on requests and on tokens, by the setting's name."""
+        settings = {}
+        for unit in QUOTA_UNITS:
+            tenants: dict[str, Value] = {}
+            for tenant, given in self.tenants.items():
+                if unit in given.model_fields_set:
+                    tenants[limited_name(tenant)] = getattr(given, unit)
+            settings[quota_setting(unit, self.window_secs)] = Setting(getattr(self.default, unit), tenants)
+        return settings
 
     def _check_effect(self) -> None:
         if self.model_fields_set.isdisjoint(("default", "tenants", "prices")):

@@ -18,11 +18,19 @@ from pathlib import Path
 from typing import ClassVar, Final
 
 from edge.chain import WAIT, Chain, Exchange, Reply, Response, Step, Traits, recheck, refuse
+from edge.config.limits import NO_LIMITS, Limits
 from edge.filters.background import asks_for_background
 from edge.filters.context import FilterContext
 from edge.filters.hop_headers import BILLS_WHOLE
 from edge.filters.metering.meter import TokenMeter
-from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
+from edge.filters.metering.pricing import (
+    add_to_spend,
+    discard_resold_zero,
+    final_charges,
+    most_usd,
+    running_charge,
+    total_usd,
+)
 from edge.filters.secret_reader import FilterConfigError
 from edge.filters.usage.answers import (
     NO_BACKGROUND,
@@ -85,12 +93,18 @@ class Usage(_FilterMetadata):
     """
 
     def __init__(
-        self, options: Options, journal: Journal, wall: Callable[[], float], book: PriceBook
+        self,
+        options: Options,
+        journal: Journal,
+        wall: Callable[[], float],
+        book: PriceBook,
+        inherited: Limits = NO_LIMITS,
     ) -> None:
         self.options = options
         self.journal = journal
+        self.budgets = read_budgets(options, inherited)
         self.book = replace(
-            book,
+            book.with_budgets(self.budgets),
             wall=wall,
             cost_reporters=journal.cost_reporters,
             hops_billing_whole=journal.hops_billing_whole,
@@ -100,7 +114,6 @@ class Usage(_FilterMetadata):
         self.spend: SpendCounter | None = None
         self.wall = wall
         self._asked = frozenset(options.request_usage)
-        self.budgets = read_budgets(options)
         self._has_conditional_names = any(tariff.other_names for tariff in book.all_tariffs())
         self._spend_path = (options.spend_path or "").encode()
         self._spend_answers: dict[Exchange, Response] = {}
@@ -113,7 +126,10 @@ class Usage(_FilterMetadata):
         for at, upstream in enumerate(options.upstreams):
             if not context.may_have_cluster(upstream.cluster):
                 raise FilterConfigError(f"no cluster {upstream.cluster!r}", "upstreams", at, "cluster")
-        file = None if options.file is None else Path(options.file)
+        path = options.file
+        if path is None and read_budgets(options, context.inherited).are_set:
+            path = context.spare_usage_file
+        file = None if path is None else Path(path)
         has_prices = bool(options.paid) or any(each.billing != "unknown" for each in options.upstreams)
         if has_prices and file is not None and not is_writable(file):
             reason = "it and its directory must be writable; until then, capped upstreams get no requests"
@@ -122,7 +138,7 @@ class Usage(_FilterMetadata):
         journal = context.state.get_or_create(f"usage:{file}", Journal, open_journal)
         generated = context.topology.upstreams.values() if context.topology else ()
         book = read_price_book(options, context.clusters, generated, context.renames)
-        usage = cls(options, journal, context.wall, book)
+        usage = cls(options, journal, context.wall, book, context.inherited)
         usage.path = context.path
         if has_prices or usage.book.declared:
             usage.spend = context.spend_counter()
@@ -407,6 +423,9 @@ class Usage(_FilterMetadata):
         if meter.pace is not None:
             self.journal.note_pace(_upstream_of(exchange))
         tariff = terms.tariff
+        if meter.reported_usd == 0:
+            url = (tariff and tariff.url) or self.book.urls.get(exchange.cluster or "", "")
+            discard_resold_zero(meter, tariff.vendor if tariff else "", url)
         prices, naming = self._prices_as_sent(exchange, terms)
         cached_share = 0.0 if tariff is None else self._note_prompt(exchange, meter, tariff)
         if prices is None and (usage_key.is_paid or meter.reported_usd is not None):

@@ -12,7 +12,7 @@ from edge.filters.usage.usage_requests import UsageRequests
 from edge.money.caps import TRY_AGAIN, Admission, Claim, Reservation, Spend, reached_caps
 from edge.money.periods import day_of
 from edge.money.prices.pricebook import Terms
-from edge.money.prices.tariffs import Payee, Scope, Tariff
+from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Scope, Tariff
 from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
 from edge.money.storage.usage_file import Amounts, UsageKey
 from edge.money.transaction import Batch, CommitResult
@@ -76,6 +76,7 @@ class Journal:
         self._running: dict[Exchange, _Running] = {}
         self._store_deadlines: dict[Exchange, float] = {}
         self._unsaved_paces: set[tuple[str, str]] = set()
+        self._saved_names: tuple[str, set[tuple[Payee, str]]] = ("", set())
         self._entries = Entries()
         self._followed: set[str] = set()
         self._to_refresh: set[str] = set()
@@ -212,7 +213,26 @@ class Journal:
             {tariff.payee: tariff.account for tariff in self.tariffs},
             frozenset(tenants).union(tenant for tenant, _ in self._readers),
             {upstream: tuple(self.paces[upstream]) for upstream in paced},
+            self._take_sent_names(day_of(wall)),
         )
+
+    def _take_sent_names(self, today: str) -> frozenset[tuple[Payee, str]]:
+        """Return the priced upstreams with the names of their models, unless these were saved *today*."""
+        if self._saved_names[0] != today:
+            self._saved_names = (today, set())
+        names = set()
+        for tariff in self.tariffs:
+            name = tariff.usual_name or self.names_at_hops.get((tariff.cluster, tariff.payee.model))
+            if (
+                name
+                and tariff.prices.is_known
+                and tariff.cluster != ANY_EXTERNAL
+                and not tariff.is_for_other_name
+            ):
+                names.add((tariff.payee, name))
+        new = frozenset(names - self._saved_names[1])
+        self._saved_names[1].update(new)
+        return new
 
     def on_saved(self, statement: CommitResult) -> None:
         if statement.today != self.statement.today:
@@ -230,6 +250,7 @@ class Journal:
         """
         self._entries.add(batch.entries)
         self._unsaved_paces.update(batch.paces)
+        self._saved_names[1].difference_update(batch.sent_names)
         self._announce(dict.fromkeys(batch.claims, Admission.UNSAVED))
         self._tell_readers(None)
 

@@ -5,6 +5,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from edge.config.expand import FilePath
+from edge.config.limits import NO_LIMITS, Limits, Setting, Value
 from edge.config.spending import Billing, Budgets, Caps, Spending
 from edge.config.strict import StrictModel, rule
 from edge.config.values import Name
@@ -103,6 +104,15 @@ class Options(StrictModel):
     allow_background: bool = False
     on_store_failure: Literal["local", "reject"] = "reject"
 
+    def limits(self) -> dict[str, Setting]:
+        """Return the daily and the monthly budgets, by the setting's name."""
+        settings = {}
+        for name, budgets in (("usd_per_day", self.usd_per_day), ("usd_per_month", self.usd_per_month)):
+            tenants: dict[str, Value] = dict(budgets or {})
+            default = tenants.pop("default", None)
+            settings[name] = Setting(default, tenants)
+        return settings
+
     @rule
     def _check_file(self) -> None:
         for name in ("paid", "upstreams", "spend_path"):
@@ -117,5 +127,14 @@ class Options(StrictModel):
             raise ValueError("upstreams lists a model twice for one cluster")
 
 
-def read_budgets(options: Options) -> TenantBudgets:
-    return TenantBudgets(options.usd_per_day or {}, options.usd_per_month or {})
+def read_budgets(options: Options, inherited: Limits = NO_LIMITS) -> TenantBudgets:
+    """Return the tenants' budgets: those in *options*, narrowed by the *inherited* ones."""
+    per_day, per_month = (_amounts(inherited.narrow(name, own)) for name, own in options.limits().items())
+    return TenantBudgets(per_day, per_month)
+
+
+def _amounts(setting: Setting) -> dict[str, float | None]:
+    if setting == Setting():
+        return {}
+    values = setting.tenants | {"default": setting.default}
+    return {name: usd if isinstance(usd, int | float) else None for name, usd in values.items()}

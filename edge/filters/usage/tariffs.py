@@ -10,7 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import Final
+from typing import Any, Final
 
 from msgspec import structs
 
@@ -23,7 +23,7 @@ from edge.money.prices.pricebook import PriceBook, Tariffs
 from edge.money.prices.sent_names import UNCHANGED, Renames, SentNames
 from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Tariff, upstream_name
 from edge.wire.pool import Cluster
-from grid.contract.listings import AZURE, as_sent, bills_by_name, find_listing, listing_of
+from grid.contract.listings import AZURE, as_sent, bills_by_name, listing_of
 from grid.contract.spending import BackendSpending, Prices
 from grid.contract.topology import Upstream
 from grid.contract.vendor_urls import is_regional, vendor_id
@@ -141,21 +141,32 @@ def _names_at_api(entry: PaidUpstream, sent: str) -> list[str]:
     return entry.sent_as or [entry.model]
 
 
+def resolve_prices(readings: Iterable[Prices], *, is_at_vendor: bool) -> PriceList:
+    """Return typed prices, completed by the listed ones of the first of their *readings* that is listed.
+
+    All prices come from here, whether a gateway's file or an InferenceProvider states them.
+    """
+    typed: dict[str, float] = {}
+    for prices in readings:
+        stated = {name: getattr(prices, f"{name}_price") for name in Price.model_fields}
+        typed = {name: usd for name, usd in stated.items() if usd is not None}
+        listing = listing_of(prices)
+        if listing is not None:
+            return PriceList(typed, listing, is_at_vendor)
+    return PriceList(typed if "input" in typed else {}, None, is_at_vendor)
+
+
 def find_prices(
     entry: PaidUpstream, url: str, path: Path = (), *, sent: str = UNCHANGED, is_limited: bool = False
 ) -> PriceList:
-    """Return the prices that *entry* types, completed by those listed for *url*. Raises FilterConfigError."""
+    """Return the prices of an *entry* in the options, whose API is at *url*. Raises FilterConfigError."""
     vendor, spending, stated = vendor_id(url), entry.spending, _stated_names(entry)
-    typed, names = spending.typed_prices, _names_at_api(entry, sent)
+    names = _names_at_api(entry, sent)
     # An entry with its own `url` may stand for another gateway, which renames the model unseen.
     is_name_known = bool(sent or entry.sent_as) or entry.url is None
     if stated and not (is_name_known and bills_by_name(vendor, names[0])):
         names = stated
-    look_up = partial(find_listing, names=names, is_regional=is_regional(url))
-    if not spending.needs_listing:
-        has_listing = (vendor or stated) and (spending.input_price or spending.output_price)
-        return PriceList(typed, look_up(vendor) if has_listing else None, bool(vendor))
-    if vendor == AZURE and is_limited and not stated:
+    if spending.needs_listing and vendor == AZURE and is_limited and not stated:
         why = (
             "a limit needs the price of this Azure deployment, and its name may be another model's: add "
             f"`listed_as: {names[0]}` to its spending, with the deployed model's name if that is another. "
@@ -163,16 +174,29 @@ def find_prices(
             "output_price and cache_read_price"
         )
         raise FilterConfigError(why, *path)
-    listing = None if entry.billing == "unknown" else look_up(vendor)
-    if listing is None and entry.billing != "unknown" and entry.url is None:
-        listing = look_up("")  # the cluster's vendor may resell the model
-    if listing is None and "input" not in typed and (entry.billing == "priced" or typed):
+    typed: dict[str, Any] = {f"{name}_price": usd for name, usd in spending.typed_prices.items()}
+    unlisted = Prices(entry.model, **typed, is_regional=is_regional(url))
+    readings = []
+    for seller in _sellers(entry, vendor):
+        readings += [structs.replace(unlisted, vendor=seller, listed_as=name) for name in names]
+    prices = resolve_prices(readings or [unlisted], is_at_vendor=bool(vendor))
+    if not prices.is_known and (entry.billing == "priced" or typed):
         why = (
             f"genai-prices has no price for {names[0]!r}{vendor and f' at {vendor}'}: set input_price and "
-            "output_price in spending, in USD per million tokens, or 0 if it is free"
+            "output_price in spending, in USD per million tokens, or 0 if it is free. If it is listed under "
+            "another name, such as without `google/`, put that in listed_as"
         )
         raise FilterConfigError(why, *path)
-    return PriceList(typed, listing, bool(vendor))
+    return prices
+
+
+def _sellers(entry: PaidUpstream, vendor: str) -> list[str]:
+    """Return the vendors whose price lists may complete *entry*, in order. "" is the model's maker."""
+    if not entry.spending.needs_listing:
+        return [vendor] if vendor or _stated_names(entry) else []
+    if entry.billing == "unknown":
+        return []
+    return [vendor, ""] if entry.url is None else [vendor]  # the cluster's vendor may resell the model
 
 
 def _declared_tariffs(
@@ -246,13 +270,7 @@ def _declared_prices(upstream: Upstream, prices: Prices, sent: str) -> PriceList
         if sent != prices.listed_as and (prices.model, prices.listed_as) in upstream.renames:
             prices = structs.replace(prices, listed_as=None)  # `upstream_rewrite` has overridden `model`
         prices = as_sent(prices, sent or prices.model)
-    listing = listing_of(prices)
-    if listing is None and prices.input_price is None:
-        return PriceList({})
-    typed = {name: getattr(prices, f"{name}_price") for name in Price.model_fields}
-    return PriceList(
-        {name: usd for name, usd in typed.items() if usd is not None}, listing, bool(prices.vendor)
-    )
+    return resolve_prices([prices], is_at_vendor=bool(prices.vendor))
 
 
 def _capped(tariff: Tariff, stated: BackendSpending) -> Tariff:

@@ -65,17 +65,22 @@ class Correction(NamedTuple):
     elsewhere_usd: float = 0.0
 
 
-def at_prices(prices: Mapping[Payee, PriceList], renamed: Collection[Payee] = ()) -> Rule:
+def at_prices(
+    prices: Mapping[Payee, PriceList], renamed: Collection[Payee] = (), replaced: Collection[Payee] = ()
+) -> Rule:
     """Return a correction rule that recomputes the cost of a day's charges from their tokens, at *prices*.
 
     The rule keeps the costs that an API reported, and skips charges that need details which the usage file
     lacks, such as media. It raises UsageFileError if it cannot tell which prices applied, as when they depend
     on the hour. The *renamed* upstreams may have booked a detailed charge at the prices of another name.
+    The charges of *replaced* upstreams stay, because *prices* are those of a model that came later.
     """
 
     def recompute_all(charges: Charges) -> Charges:
         corrected = {}
         for key, charge in charges.items():
+            if Payee(key.usage.model, key.billed_as) in replaced:
+                continue
             recomputed = _recompute(key, charge, prices, renamed)
             if recomputed is not None:
                 corrected[key] = recomputed

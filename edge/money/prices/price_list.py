@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from edge.config.spending import Price
 from edge.money.prices.units import TOOL_CALLS, Tier, Units
-from grid.contract.listings import Listing, price_tables
+from grid.contract.listings import REGIONAL_MARKUP, Listing, lists_cache_rates, price_tables
 
 if TYPE_CHECKING:
     from genai_prices.types import ModelPrice
@@ -34,6 +34,7 @@ SPECIAL_TIERS: Final = frozenset(("flex", "priority", "fast", "ultrafast", "us")
 
 _KEYS: Final = {name: unit.replace("_tokens", "_mtok") for name, unit in TEXT_UNITS.items()}
 _BASE_UNITS: Final = ("input_tokens", "output_tokens", "input_characters", "audio_seconds")
+_US_ONLY: Final = ("inference_geo", "us")
 _MAX_CACHED_RATES: Final = 64
 
 
@@ -180,12 +181,13 @@ class PriceList:
     def covers_caches(self, units: Units, rates: Rates) -> bool:
         """Return whether the reads and writes of a prompt cache in *units* have a price in *rates*.
 
-        At an unknown URL, the input price covers them. A configured `cache_write` price also covers writes to
-        the one-hour cache.
+        The input price covers them at an unknown URL, and at a vendor that lists no cache rates. A configured
+        `cache_write` price also covers writes to the one-hour cache.
         """
         long_writes = units.get("cache_write_1h_tokens", 0)
         used = {}
-        if self.is_at_vendor and rates.text.input:
+        has_cache_rates = self.listing is None or lists_cache_rates(self.listing.vendor)
+        if self.is_at_vendor and has_cache_rates and rates.text.input:
             used["cache_read_tokens"] = units.get("cache_read_tokens", 0)
             used["cache_write_tokens"] = units.get("cache_write_tokens", 0) - long_writes
         if (self.is_at_vendor or self.listing is not None) and "cache_write" not in self.typed:
@@ -220,6 +222,8 @@ class PriceList:
         if listing is not None and any(model is listing.info for model in listing.provider.models):
             for variant in listing.info.price_variants or ():
                 tiers.update(variant.when.items())
+            if listing.vendor == "anthropic":
+                tiers.add(_US_ONLY)
         return tiers
 
     def _look_up_rates(self, prompt_tokens: int, wall: float, tier: Tier) -> Rates:
@@ -230,6 +234,9 @@ class PriceList:
 
         when, context = datetime.fromtimestamp(wall, UTC), dict(self._listed_tiers.intersection(tier.items()))
         info, markup = self.listing.info, self.listing.markup
+        if self.listing.vendor == "anthropic" and _US_ONLY in context.items():
+            markup = REGIONAL_MARKUP
+            del context[_US_ONLY[0]]
         table = _rates_for(info.get_prices(when, context), prompt_tokens, markup)
         _apply_typed(self.typed, table, _rates_for(info.get_prices(when, {}), 0, markup))
         per_unit = {}

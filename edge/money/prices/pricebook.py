@@ -5,14 +5,14 @@ InferenceProvider declares, and those of a `quota` filter.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import NamedTuple, Protocol, runtime_checkable
 
 from edge.config.spending import Price
 from edge.config.vendors import bills_whole_streams
 from edge.money.prices.price_list import PriceList
-from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Tariff
+from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Tariff, TenantBudgets
 from grid.contract.overlay import Candidate
 
 type Tariffs = dict[tuple[str, str], Tariff]
@@ -86,6 +86,14 @@ class PriceBook:
     cost_reporters: set[Payee] = field(default_factory=set)
     hops_billing_whole: set[tuple[str, str]] = field(default_factory=set)
 
+    def with_budgets(self, budgets: TenantBudgets) -> PriceBook:
+        """Return this book under other *budgets*. Only the options' own budgets make a price required."""
+        configured, at_vendors, declared = (
+            {key: replace(tariff, budgets=budgets) for key, tariff in tariffs.items()}
+            for tariffs in (self.configured, self.at_vendors, self.declared)
+        )
+        return replace(self, configured=configured, at_vendors=at_vendors, declared=declared)
+
     def all_tariffs(self) -> list[Tariff]:
         usual = [*(self.configured | self.declared).values(), *self.at_vendors.values()]
         return usual + [tariff.for_name(name) for tariff in usual for name in tariff.other_names]
@@ -97,10 +105,10 @@ class PriceBook:
             return declared
         # A price or cap under a site's cluster name applies to the site's paid API, and not to its own
         # server. That ends once the API has an entry under its own cluster name.
-        if all((api, model) in self.configured for api in route.api_clusters):
-            for cluster in route.cluster_names:
-                if cluster and (cluster, model) in self.configured:
-                    return self.configured[cluster, model]
+        is_meant_for_api = any((api, model) not in self.configured for api in route.api_clusters)
+        for cluster in route.cluster_names[:-1] if is_meant_for_api else route.cluster_names:
+            if cluster and (cluster, model) in self.configured:
+                return self.configured[cluster, model]
         if route.external and (ANY_EXTERNAL, model) in self.configured:
             return self.at_vendors.get((route.cluster, model)) or self.configured[ANY_EXTERNAL, model]
         return declared

@@ -8,7 +8,7 @@ from edge.config.problems import Path
 from edge.config.spending import Caps, Spending, limits_anyone
 from edge.money.prices.price_list import PriceList
 from edge.money.prices.sent_names import Naming
-from grid.contract.listings import lacks_cache_price
+from grid.contract.listings import AZURE, lacks_cache_price
 from grid.contract.names import limited_name
 
 ANY_EXTERNAL: Final = ""
@@ -154,6 +154,16 @@ class Tariff:
         if not prices.is_known or (prices.lacks_output_price and not self.prices.lacks_output_price):
             return self.prices, Naming.UNPRICED
         return prices, Naming.OTHER
+
+    @property
+    def usual_name(self) -> str:
+        """The name that the API usually gets for the model; empty if only a provider gateway can tell."""
+        if not self.names:
+            return ""
+        if not self.is_behind_gateway:
+            return self.names[0]
+        is_listed_by_name = self.prices.listing is not None and self.vendor not in ("", AZURE)
+        return self.names[-1] if is_listed_by_name else ""
 
     @property
     def may_be_renamed(self) -> bool:

@@ -9,6 +9,7 @@ sums                              the totals over all tenants, for each day and 
 store_files, outage*              what may be spent while the store is down: see `outage`
 itemised                          see `migration`
 paces                             how fast each upstream generates: see `paces`
+sent_names                        what each upstream's model was called there: see `sent_names`
 
 A paid request reads `sums`, so that its check does not slow down with more tenants or days. Triggers maintain
 that table, so it stays right when another program writes to the file. Only its rows about accounts, which
@@ -81,6 +82,9 @@ _TABLES: Final = (
     ) WITHOUT ROWID""",
 )
 _PACES: Final = "paces (cluster TEXT, model TEXT, tokens_per_s TEXT, PRIMARY KEY (cluster, model))"
+_SENT_NAMES: Final = (
+    "sent_names (day TEXT, model TEXT, billed_as TEXT, name TEXT, PRIMARY KEY (day, model, billed_as, name))"
+)
 _OR_ADD: Final = """
     ON CONFLICT (period, source, name, detail, kind, owner) DO UPDATE SET amount = amount + excluded.amount
 """
@@ -127,6 +131,7 @@ def create(database: sqlite3.Connection) -> None:
     if not has_table(database, migration.MARK):
         migration.migrate(database)
     database.execute(f"CREATE TABLE IF NOT EXISTS {_PACES}")
+    database.execute(f"CREATE TABLE IF NOT EXISTS {_SENT_NAMES} WITHOUT ROWID")
     for table, name in (("usage", "tenant"), ("shares", "name")):  # to find the spellings of an email address
         index = f"{table}_spellings ON {table} (lower({name})) WHERE {name} != lower({name})"
         database.execute(f"CREATE INDEX IF NOT EXISTS {index}")

@@ -118,6 +118,42 @@ async def test_an_import_does_not_bring_a_revoked_key_back(store):
     assert read_names(gateway.file) == {BOB["sha256"]: "east"}
 
 
+@pytest.mark.parametrize("ending", ["revoke", "delete .seen", "lose the key file", "put the line back"])
+async def test_a_key_that_leaves_the_file_stays_out_and_revokes_nothing(store, ending):
+    await store.gateway("ours", [ALICE, BOB]).sync()
+    ours, other = store.gateway("ours", [BOB]), store.gateway("other")
+    for gateway in (ours, ours, other):
+        await gateway.sync()
+    assert (tenants(ours), tenants(other)) == (["bob"], ["alice", "bob"])
+    if ending == "revoke":
+        assert revoke_keys(ours.file, "alice", "aaaaaaaa") == 1
+    elif ending == "put the line back":
+        store.gateway("ours", [ALICE, BOB])
+    else:
+        (store.folder / ("ours.seen" if ending == "delete .seen" else "ours")).unlink()
+    for gateway in (ours, other):
+        await gateway.sync()
+        assert tenants(gateway) == (["bob"] if ending == "revoke" else ["alice", "bob"])
+
+
+@pytest.mark.parametrize("has_store", [True, False])
+async def test_a_key_that_leaves_the_import_file_stays_out_until_it_returns(store, has_store):
+    gateway = store.gateway("ours", imported=[ALICE, BOB])
+    for imported, accepted in (
+        ([ALICE, BOB], 2),
+        ("broken", 2),
+        ([BOB], 1),
+        ("broken", 1),
+        ([ALICE, BOB], 2),
+    ):
+        gateway.import_file.write_text(json.dumps({"keys": imported}))
+        if imported == [BOB] and not has_store:
+            gateway.drop_unimported()
+        else:
+            await gateway.sync()
+        assert len(tenants(gateway)) == accepted, imported
+
+
 async def test_every_revocation_is_sent_or_the_exchange_fails(store):
     gateway = store.gateway("ours")
     (store.folder / "ours.revoked").write_text("".join(f"{number:064}\n" for number in range(1001)))

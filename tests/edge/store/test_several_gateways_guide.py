@@ -32,10 +32,10 @@ async def single():
         yield yaml.safe_dump({"keys_file": "keys.json", "usd_per_month": 4, "models": models})
 
 
-def call(port, key, path="chat/completions"):
+def call(port, key, path="chat/completions", scheme="http"):
     method, body = ("POST", chat()) if path == "chat/completions" else ("GET", None)
     headers = {"Authorization": f"Bearer {key}"}
-    url = f"http://127.0.0.1:{port}/v1/{path}"
+    url = f"{scheme}://127.0.0.1:{port}/v1/{path}"
     return httpx.request(method, url, headers=headers, json=body, timeout=60, verify=False)
 
 
@@ -71,15 +71,20 @@ def walk_guide(root, single, key):
             gateways[port] = stack.enter_context(gateway_process(file, admin))
         public = free_port()
         assert "10.0.0." not in balancer
-        (root / "haproxy.cfg").write_text(balancer.replace("bind :8080", f"bind 127.0.0.1:{public}"))
-        haproxy = stack.enter_context(subprocess.Popen(["haproxy", "-db", "-f", root / "haproxy.cfg"]))
+        subject = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=gateway"
+        guides.shell(f"openssl req -x509 {subject} -keyout key -out crt && cat crt key > site.pem", cwd=root)
+        (root / "haproxy.cfg").write_text(balancer.replace("bind :8443", f"bind 127.0.0.1:{public}"))
+        haproxy = stack.enter_context(
+            subprocess.Popen(["haproxy", "-db", "-f", root / "haproxy.cfg"], cwd=root)
+        )
         stack.callback(haproxy.kill)
 
         def all_answer(status):
-            return all(call(port, key, "spend").status_code == status for port in (*gateways, public))
+            replies = [call(port, key, "spend") for port in gateways] + [call(public, key, "spend", "https")]
+            return all(reply.status_code == status for reply in replies)
 
         until(lambda: all_answer(200), "the key works everywhere")
-        assert [call(public, key).status_code for _ in range(5)] == [200, 200, 200, 429, 429]
+        assert [call(public, key, scheme="https").status_code for _ in range(5)] == [200, 200, 200, 429, 429]
         until(
             lambda: all(each.admin.get("/usage").json()["usage"] for each in gateways.values()), "both served"
         )

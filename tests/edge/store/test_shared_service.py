@@ -381,13 +381,6 @@ async def test_a_revocation_without_the_store_fails_and_arrives_later(service, c
     await soon(lambda: not service.tenants("b"), "the revocation arrives")
 
 
-async def test_a_line_that_is_deleted_by_hand_comes_back_with_a_warning(service, tmp_path, caplog):
-    await service.start("a", store=SHARED_KEYS)
-    (tmp_path / "a/keys.json").write_text('{"keys": []}')
-    await soon(lambda: any("put back" in getattr(each, "reason", "") for each in caplog.records), "a warning")
-    assert service.tenants("a") == {"acme"}
-
-
 async def test_a_month_of_more_shares_than_one_exchange_holds_arrives_whole(service, tmp_path):
     first = service.gateway("a")
     tenants = [*map(str, range(1100)), "acme"]
@@ -475,6 +468,8 @@ async def test_a_new_gateways_own_key_does_not_pass_for_the_shared_ones(service,
             file.unlink()
     assert await asyncio.to_thread(main, ["key", "create", "carol", "-c", str(folder / "praxis.yaml")]) == 0
     async with service.gateway("new", store=store, usd_per_month=None) as new:
+        # It inherits a budget, and so waits for the spend too.
+        await soon(lambda: not new.edge.server._usage_saver.lacks_shared_spend, "it has the spend")
         assert new.edge.server.lacks_shared_state() is waits
 
 

@@ -48,6 +48,7 @@ def sites(tmp_path_factory, store, servers):
     sharing, budget = blocks("docs/guides/grid/without-kubernetes.md#make-the-edges-one-service", "yaml")
     budget = textwrap.dedent(budget.split("\n", 2)[2])  # the lines that the filter lacks
     paid = provider("paid", "paid-model", backendKind="api_provider", endpoint=servers[0].url)
+    paid["spec"]["models"][0]["contextWindow"] = 8192
     paid["spec"]["spending"] = {"inputPrice": 0.10, "outputPrice": 0.40, "unlimited": True}
     (folder / "east/resources/paid.yaml").write_text(yaml.safe_dump(paid | {"metadata": {"name": "paid"}}))
     servers[0].models.append("paid-model")
@@ -62,9 +63,9 @@ def sites(tmp_path_factory, store, servers):
             (site.folder / "secrets/keys.secret").write_text("s" * 64)
             config = site.folder / "edge.yaml"
             spend_path = "spend_path: /v1/spend\n"
-            text = config.read_text().replace(
-                spend_path, spend_path + textwrap.indent(budget + "\n", " " * 8)
-            )
+            text = config.read_text()
+            if site is both[0]:  # the other inherits the budget
+                text = text.replace(spend_path, spend_path + textwrap.indent(budget + "\n", " " * 8))
             config.write_text(text + sharing.replace("redis://redis:6379/0", store.url) + PATIENT)
             site.kill("edge")
             site.start("edge")
@@ -104,6 +105,7 @@ def test_one_key_one_session_and_one_budget(sites, capfd):
         assert call(site, key, model="paid-model").is_success
         wait_for(lambda: {call(each, key, "/v1/spend").json()["month"]["usd"] for each in sites}, {4 * count})
     assert [call(site, key, model="paid-model").status_code for site in sites] == [429, 429]
+    assert [call(site, key, "/v1/models/paid-model").json()["context_length"] for site in sites] == [8192] * 2
     assert edge_main(["key", "revoke", "alice", "-c", str(west.folder / "edge.yaml")]) == 0
     wait_for(lambda: call(east, key, "/v1/models").status_code, 401)
 

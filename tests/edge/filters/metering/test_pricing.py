@@ -2,7 +2,14 @@
 
 import pytest
 
-from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
+from edge.filters.metering.pricing import (
+    add_to_spend,
+    discard_resold_zero,
+    final_charges,
+    most_usd,
+    running_charge,
+    total_usd,
+)
 from edge.money.prices.price_list import PriceList
 from edge.money.storage.charges import Basis, Charge
 from edge.money.tenant_spend import SpendCounter
@@ -157,6 +164,18 @@ def test_media_without_a_report(prices, path, asked, answer, micro_usd, unpriced
     attempt = Attempt(asked, path).receive(answer)
     attempt.settle(LEFT if answer is None else WHOLE)
     assert booked(attempt, prices) == ({"detailed_estimate": micro_usd}, unpriced)
+
+
+@pytest.mark.parametrize(
+    ("url", "micro_usd"),
+    [("https://reseller.example.com/", 3000), ("https://api.x.ai/", 0), ("https://api.deepinfra.com/", 0)],
+)
+def test_a_reported_cost_of_0_counts_only_at_a_vendor_that_reports_costs(url, micro_usd):
+    usage = {"prompt_tokens": 1000, "completion_tokens": 100, "cost_in_usd_ticks": 0}
+    attempt = Attempt(PROMPT).receive({"usage": usage})
+    attempt.settle()
+    discard_resold_zero(attempt.meter, "", url)
+    assert total_usd(final_charges(attempt.meter, TYPED, WALL)) == pytest.approx(micro_usd / 1e6)
 
 
 def test_a_streams_estimate_while_it_runs_and_with_a_cached_prompt():

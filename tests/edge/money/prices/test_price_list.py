@@ -18,6 +18,8 @@ WRITES = {"input_tokens": 1000, "cache_write_tokens": 300, "cache_write_1h_token
 BOTH = {"input_price": 2, "output_price": 10}
 OPENAI, REGIONAL = {"url": "https://api.openai.com/v1"}, {"url": "https://eu.api.openai.com/v1"}
 READS = {"input_tokens": 1000, "cache_read_tokens": 800}
+US_ONLY = {"inference_geo": "us"}
+VERTEX_EU = {"url": "https://aiplatform.eu.rep.googleapis.com/v1"}
 FLEX = {"service_tier": "flex"}
 
 
@@ -48,6 +50,13 @@ FLEX = {"service_tier": "flex"}
         pytest.param("gpt-5.4", REGIONAL, TEXT | {"web_searches": 1}, {}, 4400 + 10_000, True, id="regional tokens cost more"),
         pytest.param("gpt-5.4", REGIONAL | BOTH, TEXT, {}, 3000, True, id="unless typed"),
         pytest.param("gpt-5", REGIONAL, TEXT, {}, 2250, True, id="or older"),
+        pytest.param("gpt-oss-120b", {"url": "https://api.cerebras.ai/v1"} | BOTH, READS, {}, 2000, True, id="a vendor without cache rates"),
+        pytest.param(SONNET, {"url": ANTHROPIC}, TEXT, US_ONLY, 4950, True, id="inference in the US only costs more"),
+        pytest.param(SONNET, {"url": ANTHROPIC} | BOTH, TEXT, US_ONLY, 3000, True, id="unless that is typed"),
+        pytest.param("gemini-3.5-flash", VERTEX_EU, TEXT, {}, 2640, True, id="so does Vertex in the EU"),
+        pytest.param("gemini-3.5-flash", {"url": "https://aiplatform.googleapis.com/v1"}, TEXT, {}, 2400, True, id="but not its global host"),
+        pytest.param("gemini-2.5-flash", VERTEX_EU, TEXT, {}, 550, True, id="nor an older Gemini"),
+        pytest.param("claude-haiku-4-5", {"url": "https://europe-west1-aiplatform.googleapis.com/v1"}, TEXT, {}, 1650, True, id="Claude in a region of Vertex"),
         pytest.param("own", {"input_price": 0, "output_price": 0}, {"web_searches": 1}, {}, 0, True, id="free"),
     ],
 )  # fmt: skip

@@ -147,3 +147,13 @@ def test_only_a_filter_that_applies_makes_a_route_free(tmp_path, applies):
     exchange = exchanges.exchange(exchanges.request(body=b"{}"), chain=chain)
     exchange.tenant, exchange.model = "alice", MODEL
     assert (within_budget(exchange, exhausted(), MODEL) is not None) is applies
+
+
+@pytest.mark.parametrize(
+    ("priced", "api_clusters", "is_priced"),
+    [("east", (), True), ("east", ("east-api",), False), ("east-b", ("east-api",), True)],
+    ids=["the site's price", "unless it is meant for the site's API", "its own price"],
+)
+def test_a_models_later_server(priced, api_clusters, is_priced):
+    later = replace(OWN, cluster="east-b", former_cluster="east", api_clusters=api_clusters)
+    assert (PriceBook({(priced, MODEL): PAID}).tariff_of(later, MODEL) is PAID) == is_priced
