@@ -62,6 +62,11 @@ def edge_metric(lab: GridLab, edge: str, name: str) -> float:
     return sum(value for _, value in _samples(page, name))
 
 
+def edge_config(lab: GridLab, edge: str) -> Any:
+    """Return the configuration that an edge runs, from its `/config` page. Raises LabUnavailable."""
+    return _request(lab, edge_service(edge), ADMIN_PORT, "/config").json()
+
+
 def prometheus(lab: GridLab, endpoint: str, **parameters: str | float) -> Any:
     """Call Prometheus's HTTP API and return its `data`. Raises LabUnavailable."""
     path = f"/api/v1/{endpoint}?{urlencode(parameters)}"

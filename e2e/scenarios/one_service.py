@@ -1,6 +1,7 @@
-"""The `one_service` scenario: a key, its budget and its revocation must hold at both edges of a fleet.
+"""The `one_service` scenario: a key, its limits and its revocation must hold at both edges of a fleet.
 
-The scenario kills an edge and the shared store along the way.
+The scenario kills an edge and the shared store along the way. For a while, the other edge's file states no
+limit, so it has only those of the dead edge.
 """
 
 import json
@@ -11,20 +12,26 @@ from pathlib import Path
 
 import yaml
 
-from e2e.lab.fleet import EDGES, STORE, edge_service
-from e2e.lab.grid_lab import EAST_CLUSTERS, EU, MODEL, US, WEST_CLUSTER, GridLab
+from e2e.lab.fleet import EDGES, METERED, STORE, edge_config, edge_service
+from e2e.lab.grid_lab import EAST, EAST_CLUSTERS, EU, MODEL, US, WEST_CLUSTER, GridLab
 from e2e.lab.http_client import HttpResponse
 from e2e.runner.scenario import Check, CheckFailed, CheckPending, Evidence, ScenarioContext, Step, eventually
-from e2e.steps import actions, fleet
+from e2e.steps import actions, checks, fleet, routing
 
 _BUDGET_USD = 1.0
 _PRICE = {"input_price": 20_000, "output_price": 0}  # so that every request costs the same
 _WAIT_S = 30.0
+_DEMO = "demo"  # the tenant of the background traffic
+_LIMITING_FILTERS = ("model_authorization", "quota")
 
 
 def _tenant(run: ScenarioContext) -> str:
     """Return a tenant name that is unique to this run, since recorded spend cannot be reset."""
     return f"customer-{run.id}"
+
+
+def _us_only(run: ScenarioContext) -> str:
+    return f"us-only-{run.id}"
 
 
 def _config_file(run: ScenarioContext) -> Path:
@@ -41,22 +48,52 @@ def _create_key(run: ScenarioContext) -> None:
     admit = {each["filter"]: each for each in chains["admit"]}
     admit["api_key_auth"]["keys"] = json.loads(file.with_name("api-keys.json").read_bytes())["keys"]
     admit["api_key_auth"]["file"] = "${DATA_DIR}/keys.json"
-    admit["model_authorization"]["tenants"][_tenant(run)] = ["*"]
+    admit["model_authorization"]["tenants"] |= {_tenant(run): ["*"], _us_only(run): ["*"]}
+    chains["route"][0]["tenant_regions"] = {_us_only(run): [US]}
     clusters = (*EAST_CLUSTERS, WEST_CLUSTER)
     usage = {
         "filter": "usage",
         "file": "${DATA_DIR}/usage.db",
         "spend_path": "/v1/spend",
-        "usd_per_month": {"default": None, _tenant(run): _BUDGET_USD},
+        "usd_per_month": {"default": _BUDGET_USD, _DEMO: None, METERED: None, _us_only(run): None},
         "upstreams": [{"cluster": name, "model": MODEL, "spending": dict(_PRICE)} for name in clusters],
     }
     chains["route"].insert(1, usage)
-    actions.replace_file(file, yaml.safe_dump(config))
-    run.memory["key"] = _key_command(run, US, "create")
+    run.memory["limited"] = yaml.safe_dump(config)
+    actions.replace_file(file, run.memory["limited"])
+    run.memory["key"] = _key_command(run, US, "create", _tenant(run))
+    run.memory["us-only key"] = _key_command(run, US, "create", _us_only(run))
+
+
+def _remove_limits(run: ScenarioContext) -> None:
+    config = yaml.safe_load(run.memory["limited"])
+    for chain in config["filter_chains"]:
+        chain["filters"] = [each for each in chain["filters"] if each["filter"] not in _LIMITING_FILTERS]
+        for entry in chain["filters"]:
+            entry.pop("usd_per_month", None)
+            entry.pop("tenant_regions", None)
+    actions.replace_file(_config_file(run), yaml.safe_dump(config))
+
+
+def _restore_limits(run: ScenarioContext) -> None:
+    actions.replace_file(_config_file(run), run.memory["limited"])
+
+
+def _states_no_limit(run: ScenarioContext) -> Evidence:
+    for chain in edge_config(run.lab, EU)["filter_chains"]:
+        if any(entry.get("usd_per_month") or entry.get("tenant_regions") for entry in chain["filters"]):
+            raise CheckPending(f"{EU} still runs the file with limits")
+    return Evidence(f"{EU} runs a file that states no limit", "by its /config")
+
+
+def _region_holds(run: ScenarioContext) -> Evidence:
+    actions.send_request("request", edge=EU, key=run.memory["us-only key"])(run)
+    checks.has_status("request")(run)
+    return eventually(checks.handled_by("request", EAST), routing.LOG_DELAY_S)(run)
 
 
 def _revoke_key(run: ScenarioContext) -> None:
-    _key_command(run, EU, "revoke")
+    _key_command(run, EU, "revoke", _tenant(run))
 
 
 def _restore_config(run: ScenarioContext) -> None:
@@ -64,8 +101,8 @@ def _restore_config(run: ScenarioContext) -> None:
         actions.replace_file(_config_file(run), run.memory["config"])
 
 
-def _key_command(run: ScenarioContext, edge: str, action: str) -> str:
-    done = run.lab.api.exec(edge_service(edge), "praxis-edge", "key", action, _tenant(run), check=False)
+def _key_command(run: ScenarioContext, edge: str, action: str, tenant: str) -> str:
+    done = run.lab.api.exec(edge_service(edge), "praxis-edge", "key", action, tenant, check=False)
     if done.returncode:
         raise CheckFailed(f"`key {action}` failed at {edge}: {done.stderr.strip()}")
     return done.stdout.strip()
@@ -135,7 +172,7 @@ _AGREE = eventually(_books_agree, _WAIT_S)
 
 _SCENARIO = fleet.scenario(
     "one_service",
-    "A key, its budget and its revocation hold at both edges, whichever part of the fleet is killed.",
+    "A key, its limits and its revocation hold at both edges, whichever part of the fleet is killed.",
     Step("Create a key at us-east: both edges accept it.", (_AGREE,), _create_key),
     Step("Spend its budget across both edges.", (_budget_holds, _AGREE)),
     Step(
@@ -143,7 +180,16 @@ _SCENARIO = fleet.scenario(
         action=fleet.fault("kill", edge_service(US)),
         checks=(fleet.leaves_rotation(US), _refused(429, EU)),
     ),
-    Step("Restore the edge: nothing counts twice.", (fleet.RECOVERS, _AGREE), fleet.restore),
+    Step(
+        "Remove all limits from the file of eu-west: the budget and a tenant's region still hold there.",
+        action=_remove_limits,
+        checks=(eventually(_states_no_limit, _WAIT_S), _refused(429, EU), _region_holds),
+    ),
+    Step(
+        "Restore the limits and the edge: nothing counts twice.",
+        action=actions.in_order(_restore_limits, fleet.restore),
+        checks=(fleet.RECOVERS, _AGREE),
+    ),
     Step("Kill the store: the budget stays used up.", (_refused(429, *EDGES),), fleet.fault("kill", STORE)),
     Step("Start an empty store: nothing counts twice.", (fleet.RECOVERS, _AGREE), fleet.restore),
     Step(

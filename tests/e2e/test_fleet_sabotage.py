@@ -30,6 +30,7 @@ SABOTAGES = {
     "quota-per-edge": ("shared_state", "The edges share", "expected 20 to 22", (CONFIG, "6379/0", "6379/${STORE_DB:-0}")),
     "keys-per-edge": ("one_service", "Create a key", "eu-west answers the key with 401", (CONFIG, "6379/0", "6379/${STORE_DB:-0}")),
     "spend-not-shared": ("one_service", "Spend its budget", "answered 503 after 0", ("forge.yaml", r'"\+@all"', '"+@all", "-zrangebyscore"')),
+    "budget-not-inherited": ("one_service", "Remove all limits", "eu-west answered 200, expected 429", (CONFIG, "down_after_ms: 2000", r"\g<0>\n  own_defaults: [usd_per_month]")),
     "store-required": ("store_outage", FLEET_TRAFFIC, "503 quota_unavailable", (CONFIG, "on_store_failure: local", "on_store_failure: reject")),
     "store-stalls-requests": ("store_outage", TIMES, "request took", (CONFIG, r"timeout_ms: 1000\n  down_after_ms: 2000", r"timeout_ms: 9000\n  down_after_ms: 9000")),
     "no-failover": ("partition", FLEET_TRAFFIC, "503 upstream_connect_timeout", (CONFIG, "max_attempts: 3", "max_attempts: 1")),
