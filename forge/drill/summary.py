@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from forge.drill.outcomes import Doubt, DrillResult, Finding, Outage, PairOutcome, PairResult, TargetResult
 from forge.drill.targets import Target, shown_name
-from forge.drill.unseen import unseen_recoveries
+from forge.drill.unseen import unseen_recoveries, unseen_services
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.rejections import RateLimit
 from forge.fault_run.wording import printable
@@ -146,10 +146,12 @@ def _indented(details: Iterable[str]) -> list[str]:
 
 def _closing_lists(result: DrillResult) -> Iterator[str]:
     pairs = result.pairs
+    # A pass lists these callers below, since a new connection says too little about them.
+    unseen = unseen_services(result) if result.passes else ()
+    returned = [pair for pair in pairs if pair.outcome is PairOutcome.RECOVERED]
+    returned = [pair for pair in returned if pair.had_failures or pair.caller not in unseen]
     for verb in ("recovered", "reconnected"):
-        if listed := [
-            str(pair) for pair in pairs if pair.outcome is PairOutcome.RECOVERED and pair.verb == verb
-        ]:
+        if listed := [str(pair) for pair in returned if pair.verb == verb]:
             yield f"{verb.capitalize()}: {', '.join(listed)}."
     for title, outcomes in _LISTS.items():
         if listed := [str(pair) for pair in pairs if pair.outcome in outcomes]:

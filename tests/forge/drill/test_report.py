@@ -149,6 +149,7 @@ def test_a_pass_names_what_it_did_not_see_recover(calls, web, erring, expected):
     (target,), _ = choose_targets(calls, [], [])
     result = DrillResult([judged(Round([web]), target=target)], graph=calls, always_erring=erring)
     assert (result.passes, drill_json(result)["notSeenToRecover"]) == (True, expected)
+    assert ("Reconnected: web -> db" in said(result)) == (not any("web" in one for one in expected))
 
 
 @pytest.mark.parametrize(
