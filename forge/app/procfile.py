@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from forge.app.lab import LocatedLab
 from forge.errors import UsageError
+from forge.host import git_files
 from forge.host.files import LabFiles
 from forge.spec.init import procfile_starter
 from forge.spec.procfile import (
@@ -11,6 +12,7 @@ from forge.spec.procfile import (
     ENV_FILE,
     PROCFILE,
     PROCFILES,
+    is_application,
     order_note,
     procfile_lines,
     procfile_services,
@@ -45,4 +47,6 @@ def lab_from_procfile(
     commands = {service: line.command for service, line in procfile_lines(text, file).items()}
     if order := order_note(procfile_services(commands, DEFAULT_PORT, None)):
         note(order)
-    return procfile_starter(file)
+    # In a subfolder of a repository, "." would hide the edits of `../shared`.
+    is_whole_project = git_files.repository_of(lab.root) in (None, lab.root.resolve())
+    return procfile_starter(file, list(filter(is_application, commands)) if is_whole_project else ())

@@ -11,6 +11,7 @@ import json
 import os
 from collections.abc import Iterable, Iterator
 from functools import cache, cached_property
+from itertools import takewhile
 from pathlib import Path
 
 from pydantic import BaseModel, ValidationError
@@ -69,6 +70,8 @@ class Baselines:
         self._key = key[:64]
         self.listing = cache(self._list)
         self._stored = cache(lambda name: cache_files.read(state_dir / "cache" / name))
+        self._changed_at = cache(changed_at)
+        self._history = cache(self._read_history)
 
     def _list(self, top: Path, scope: Scope) -> Listing:
         listing = list_files(top, scope, self._state_dir)
@@ -124,21 +127,27 @@ class Baselines:
             if file.name not in needed:
                 atomic.remove(file)
 
+    def _read_history(self, names: tuple[str, ...], top: Path, scope: Scope) -> tuple[Listing, list[str]]:
+        """Return the files of some stored listings, and the present and deleted files, newest first."""
+        before: Listing = {}
+        for name in names:
+            before |= self._stored(name)
+        now = self.listing(top, scope)
+        gone = [path for path in before.keys() - now.keys() if f"{path}/".startswith(f"{top}/")]
+        paths = [*now, *(path for path in gone if not os.path.lexists(path))]
+        return before, sorted(paths, key=self._changed_at, reverse=True)
+
     def below(self, run: Run, top: Path, scope: Scope) -> Iterator[Edit]:
         """Yield the files at or below a path that have changed since a start."""
         baseline = self.read(run.service)
-        before: Listing = {}
         # Any listing shows which files existed, so a path may be listed in forge.yaml after the start.
-        for _, name in sorted(baseline.listings.items(), key=lambda item: item[0].startswith("PROJECT")):
-            before |= self._stored(name)
+        listings = sorted(baseline.listings.items(), key=lambda item: item[0].startswith("PROJECT"))
+        before, paths = self._history(tuple(name for _, name in listings), top, scope)
         is_current = baseline.started_at == run.started_at
-        now = self.listing(top, scope)
-        gone = [path for path in before.keys() - now.keys() if f"{path}/".startswith(f"{top}/")]
-        for path in (*now, *(path for path in gone if not os.path.lexists(path))):
+        for path in takewhile(lambda one: self._changed_at(one) > max(run.started_at, run.ended_at), paths):
             old, old_status = before.get(path, ("", GitStatus.UNTRACKED))
-            new, status = now.get(path, ("", GitStatus(old_status)))
-            is_same = is_current and new and new == baseline.files.get(path, old)
-            if not is_same and changed_at(path) > max(run.started_at, run.ended_at):
+            new, status = self.listing(top, scope).get(path, ("", GitStatus(old_status)))
+            if not (is_current and new and new == baseline.files.get(path, old)):
                 yield Edit(Path(path), status, is_new=path not in before)
 
     def among(self, run: Run, paths: Iterable[Path]) -> Iterator[Path]:

@@ -8,9 +8,13 @@ from itertools import chain, groupby
 
 from forge.errors import Unhealthy
 from forge.plan.data_safety.losses import list_files
-from forge.plan.readiness.lifetimes import command_to_run
+from forge.plan.readiness.lifetimes import HOW_TO_REPEAT
 
 _FILES_SHOWN = 10
+_OTHER_ANSWERS = (
+    "restartOnChange: [PATH]  # its own files, or its migrations' folder: tests miss any other edit",
+    "restartOnChange: []  # none: tests miss each edit of a file that its command does not name",
+)
 _ACCEPT = "`praxis-forge test --accept-migrations -- true`"
 
 
@@ -56,8 +60,7 @@ class Role(Enum):
     SERVER = "tests then restart it; write [] if it reloads itself"
     STORE = "tests then restart it; write [] if it rewrites these files"
     REWRITING_STORE = "it rewrites its own settings"
-    MIGRATOR = "tests then repeat this job"
-    JOB = "only the files in its command count; if it migrates, list that folder"
+    JOB = "all: tests repeat it after each edit, so that must be safe"
 
 
 @dataclass(slots=True)
@@ -72,16 +75,19 @@ class EditSettings:
         lines = [f"  root: {self.root}"] if self.root else []
         if self.ignore_edits:
             lines.append(f"  ignoreEdits: {json.dumps(self.ignore_edits)}  # files that no service reads")
-        if self.services:
-            lines.append("  services:")
+        entries = []
         for name, (role, paths) in self.services.items():
             spelt = name if name[0].isalpha() and name not in ("true", "false", "null") else json.dumps(name)
-            lines += [f"    - name: {spelt}", f"      restartOnChange: {json.dumps(paths)}  # {role.value}"]
-        return (
-            ["", "To say once which edits matter, merge this into forge.yaml:", "", "spec:", *lines]
-            if lines
-            else []
-        )
+            entry = [f"- name: {spelt}", f"  restartOnChange: {json.dumps(paths)}  # {role.value}"]
+            if role is Role.JOB:
+                question = f"Which edits need the job {name} to run again? Uncomment its name and one answer."
+                entry = [f"# {line}" for line in (question, *entry, *(f"  {one}" for one in _OTHER_ANSWERS))]
+            entries += [f"    {line}" for line in entry]
+        if entries:  # `services:` alone would be null, which removes the included services
+            has_server = any(role is not Role.JOB for role, _ in self.services.values())
+            lines += ["  services:" if has_server else "  # services:", *entries]
+        heading = ["", "To say once which edits matter, merge this into forge.yaml:", "", "spec:"]
+        return [*heading, *lines] if lines else []
 
 
 @dataclass(slots=True)
@@ -135,13 +141,23 @@ class OldCode:
 
     def _hint(self, command: str, servers: Collection[str], jobs: Collection[str]) -> str:
         runs = [f"`praxis-forge down {' '.join(sorted(self.volumes))}`"] if self.volumes else []
-        runs += [command_to_run(jobs)] if jobs else []
         runs += [restart_command(servers)] if servers else []
-        hint = f"run {' and '.join(runs)} and {command} again" if runs else f"{command} again"
+        steps = [f"run {' and '.join(runs)}"] if runs else []
+        if jobs:  # no command names a job, because it may be a seed that empties tables
+            names = ", ".join(sorted(jobs))
+            steps.insert(0, f"list the files that {names} must run for under `restartOnChange`")
+        hint = " and ".join([*steps, f"{command} again"])
+        flag = "with --accept-migrations" if command == "test" else f"after {_ACCEPT}"
         if self.scripts:
-            flag = "with --accept-migrations" if command == "test" else f"after {_ACCEPT}"
             hint = f"reset the database that has this schema, or roll it back by hand. Then {hint} {flag}"
         hint += f", or pass --ignore-edits to {command} the lab as it is"
+        if self.scripts:
+            hint += ". If the reset is done, or the file never ran, only --accept-migrations is needed"
+        elif not self.unapplied.keys().isdisjoint(jobs):
+            hint += ". The service that applies migrations should list their folder. "
+            hint += f"If they have run already, {command} {flag}"
+        if jobs:
+            hint += f". Otherwise, {HOW_TO_REPEAT}"
         if self.volumes:
             hint += ". `down SERVICE` deletes what the service has written to its anonymous volumes"
         if self.scripts or self.unapplied:

@@ -113,11 +113,14 @@ _FROM_PROCFILE = """\
 """
 
 
-def procfile_starter(file: str) -> str:
-    """Return a forge.yaml that includes the Procfile beside it."""
+def procfile_starter(file: str, restarted: Sequence[str] = ()) -> str:
+    """Return a forge.yaml that includes the Procfile beside it, and restarts some lines after any edit."""
     header = {"apiVersion": API_VERSION, "kind": "Environment"}
     entry = file if is_procfile_name(file) else {"procfile": file}
-    return _FROM_PROCFILE + yaml_text({**header, "include": [entry], "spec": {"wait": True}})
+    text = _FROM_PROCFILE + yaml_text({**header, "include": [entry], "spec": {"wait": True}})
+    if restarted:
+        text += "  services:  # `up` and tests restart these after an edit; write [] if one reloads itself\n"
+    return text + "".join(f'    - name: {name}\n      restartOnChange: ["."]\n' for name in restarted)
 
 
 def compose_starter(file: str, choice: ComposeRequest = NO_FLAGS) -> str:

@@ -93,7 +93,7 @@ def translate_error(error: ErrorDetails, source: Source) -> SchemaViolation:
     if kind == "extra_forbidden":
         return _unknown_key(path, root)
     if kind == "missing":
-        return _missing(path)
+        return _missing(path, root)
     if kind == "union_tag_not_found":
         help_ = f"one of {', '.join(step_types())}"
         return SchemaViolation(
@@ -165,7 +165,13 @@ def _may_be_secret(key: str | int, path: Path, root: Node) -> bool:
     return holds_secrets(key) or bool(doubtful_parts(node))
 
 
-def _missing(path: Path) -> SchemaViolation:
+def _missing(path: Path, root: Node) -> SchemaViolation:
+    name = at(root, (*path[:-1], "name"))
+    is_only_settings = at(root, (*path[:-1], "restartOnChange")) is not None
+    if path[-1] == "image" and is_only_settings and isinstance(name, ScalarNode):
+        message = f'the service "{display_key(name.text)}" has neither a command nor an image'
+        help_ = "if you have deleted it from the Procfile or the Compose file, delete this entry too"
+        return SchemaViolation("FG0105", message, path[:-1], help_, missing=True)
     about = description_at(path)
     return SchemaViolation(
         "FG0105", f'"{path[-1]}" is missing', path[:-1], f"{path[-1]}: {about}", missing=True

@@ -13,7 +13,7 @@ from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.restarts.applied_scripts import AppliedScripts
 from forge.app.restarts.edit_settings import edit_settings
 from forge.app.restarts.jobs import Jobs
-from forge.app.restarts.service_code import LabCode, is_migrator
+from forge.app.restarts.service_code import LabCode
 from forge.app.retention import Retention
 from forge.app.run_options import RunListener, RunOptions
 from forge.errors import ForgeError, Unhealthy, UsageError
@@ -68,9 +68,9 @@ class OldCodeGuard:
             self._check(prepared, {Key("service", name) for name in restarted})
 
     def _check(self, prepared: PreparedPlan, acting: set[Key]) -> None:
+        self._prepared = prepared
         if self._ignores_edits and not self._accepts_migrations:
             return
-        self._prepared = prepared
         jobs = prepared.jobs
         used = [key for key in jobs.desired if key.kind == "service" and self._uses(key.name)]
         staying = {key.name: jobs.observed[key] for key in used if key in jobs.observed and key not in acting}
@@ -100,13 +100,11 @@ class OldCodeGuard:
                 appliers.setdefault(migration, []).append(key.name)
         starting = {key.name for key in acting if key.kind == "service"}
         new = {migration: names for migration, names in appliers.items() if starting.isdisjoint(names)}
-        missed: dict[str, list[str]] = {}
-        # A worker's restart records a migration too, although only the reloader may apply it.
+        # Another service's start records a migration too, although only the reloader may apply it.
         for service in (jobs.services[key.name] for key in used if key.name not in starting):
-            if service.restart_on_change == ():
-                for migration in sorted(applied.missed_by(service) - new.keys()):
-                    missed.setdefault(migration, []).append(service.name)
-        new |= missed
+            if service.restart_on_change == () and service.name not in jobs.code.jobs:
+                for migration in sorted(applied.missed_by(service)):
+                    new.setdefault(migration, []).append(service.name)
         if self._accepts_migrations:
             applied.accept({*scripts, *new})
             self._accepts_migrations = False  # a later edit is not what the user has seen
@@ -114,11 +112,7 @@ class OldCodeGuard:
             old.scripts = sorted(scripts)
             old.gone = {name for name, digest in applied.digests(scripts).items() if not digest}
             for migration, names in new.items():
-                # Any of them would record the migration, but a seed is the least likely to apply it.
-                migrators = [
-                    name for name in names if name in jobs.code.jobs and is_migrator(jobs.services[name])
-                ]
-                for name in migrators or [name for name in names if name not in jobs.code.jobs] or names:
+                for name in names:
                     old.unapplied.setdefault(name, []).append(migration)
         applied.save()
 
@@ -169,21 +163,27 @@ class OldCodeGuard:
         self._refuse(OldCode(stale))
         if self._only is None and not self._ignores_edits:
             _require_current_builds(self._lab)
+        self.record_migrations()
         return WarningNote(edit_warning(edits, restart_command(edits))) if edits else ""
+
+    def record_migrations(self) -> None:
+        """Record what the test command may apply, before it runs: a test that fails has migrated too."""
+        if self._prepared is not None:
+            planned = self._prepared.jobs
+            AppliedScripts(Jobs(planned.code, planned.desired, {}, self._lab.state())).record_for_tests()
 
     def _refuse(self, old: OldCode) -> None:
         if not old or self._prepared is None or self._ignores_edits:
             return
         jobs = self._prepared.jobs
         code = jobs.code
-        applied = AppliedScripts(jobs)
         for files in (*old.servers.values(), *old.jobs.values()):
             old.gone.update(name for name in files if not os.path.lexists(code.root / name))
         if old.scripts:
-            old.databases = applied.databases
+            old.databases = AppliedScripts(jobs).databases
             old.stores = [name for name in jobs.services if name not in code.jobs and jobs.has_data(name)]
             old.deleted = _deleted_by_down_v(self._prepared)
-        settings = edit_settings(code, applied) if old.servers or old.jobs else EditSettings()
+        settings = edit_settings(code) if old.servers or old.jobs or old.settings else EditSettings()
         raise old.error(self._command, code.jobs, settings)
 
 

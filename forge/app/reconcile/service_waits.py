@@ -22,7 +22,7 @@ from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Condition, Desired, Key, Need, Observed, Phase, Recorded, Verb
 from forge.render import details
-from forge.render.edited_code import schema_lines
+from forge.render.edited_code import edit_warning, restart_command, schema_lines
 from forge.spec.lifetime import Lifetime
 from forge.threads import parallel_map
 
@@ -141,7 +141,7 @@ class ServiceWaits:
                 self._record_phases(note)
             return outcome
         self._record_phases(note)
-        self._name_jobs_left_out(note)
+        self._name_old_code(note)
         self._name_unfinished_jobs(note)
         not_ready = dict(outcome.not_ready)
         ports = {}
@@ -160,8 +160,8 @@ class ServiceWaits:
                     note(WarningNote(f"{key}: {warning}"))
         return replace(outcome, not_ready=not_ready, ports=ports)
 
-    def _name_jobs_left_out(self, note: Callable[[str], None]) -> None:
-        """Tell the user about completed jobs that this run did not repeat, although a fresh lab runs them."""
+    def _name_old_code(self, note: Callable[[str], None]) -> None:
+        """Warn about the servers that run edited code, and the completed jobs that this run left out."""
         prepared = self._prepared
         if prepared.partial and not prepared.named:  # the run only ends a fault
             return
@@ -171,10 +171,14 @@ class ServiceWaits:
         if scripts := AppliedScripts(prepared.jobs).changed():
             edits = "; ".join(schema_lines(sorted(scripts), [name for name in scripts if not scripts[name]]))
             note(WarningNote(f"{edits}. To reset it, see `praxis-forge explain FG0945`"))
-        for key, live in prepared.observed.items():
-            if live.phase is not Phase.COMPLETED or key not in self._desired or key in started:
+        staying = {key: live for key, live in prepared.observed.items() if key not in started}
+        servers = {key.name: live for key, live in staying.items() if key.kind == "service"}
+        if prepared.is_whole_up and (files := prepared.jobs.code.edited_servers(servers)):
+            note(WarningNote(edit_warning(files, restart_command(files))))
+        for key, live in staying.items():
+            if live.phase is not Phase.COMPLETED or key not in self._desired:
                 continue
-            edited = prepared.jobs.own_edits(key) if key in prepared.jobs.finished else []
+            edited = sorted(prepared.jobs.edits(key)) if key in prepared.jobs.finished else []
             text = left_out(
                 self._desired[key],
                 () if prepared.partial else started,

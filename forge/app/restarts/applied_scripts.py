@@ -10,19 +10,19 @@ import os
 import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 
 from pydantic import BaseModel, ValidationError
 
 from forge.app.restarts.jobs import Jobs
-from forge.app.restarts.service_code import INIT_SCRIPTS, is_migrator
+from forge.app.restarts.service_code import INIT_SCRIPTS
 from forge.app.state_cleanup import APPLIED_SCRIPTS
 from forge.app.stores import database_files
 from forge.host import cache_files, git_files
 from forge.host.file_lists import Scope, changed_at
 from forge.plan.readiness.lifetimes import has_succeeded
-from forge.plan.restarts.source_files import is_migration, series_folder
+from forge.plan.restarts.source_files import is_migration, migration_folders, series_folder
 from forge.plan.values import Key, Observed, Phase
 from forge.spec.lifetime import Lifetime
 from forge.spec.services import Service
@@ -38,12 +38,14 @@ class _Entry(BaseModel, defer_build=True):
     Attributes:
         stores: The services that have started on this data, and so run no further init script.
         files, tried: The digest of each script that has run, or is being tried, by its path from the lab.
+        tried_at: When that start was asked for. It counts only if the service has started since.
         seen: By server, the scripts that were there at its last start, or that the user has accepted since.
     """
 
     stores: list[str] = []
     files: dict[str, str] = {}
     tried: dict[str, str] = {}
+    tried_at: float = 0.0
     seen: dict[str, list[str]] = {}
 
 
@@ -60,7 +62,10 @@ class AppliedScripts:
         self._part = "" if shares_data else str(suffix)
         self.files: dict[str, str] = {}
         self.started: set[str] = set()
-        self.tried: dict[str, dict[str, str]] = {}
+        self.tried: dict[str, _Entry] = {}
+        self._below = cache(self._migrations_below)
+        self._rank = cache(self._rank_of)
+        self.migrations = cache(self._migrations_of)
         self._seen: dict[str, list[str]] = {}
         if self._part not in self._stored or not self._has_data():
             return
@@ -69,7 +74,7 @@ class AppliedScripts:
                 entry = _Entry.model_validate(stored)
                 self.files |= {path: digest for path, digest in entry.files.items() if digest}
                 self.started.update(entry.stores)
-                self.tried[name] = entry.tried
+                self.tried[name] = _Entry(tried=entry.tried, tried_at=entry.tried_at)
                 self._seen |= entry.seen
         self.settle(jobs.observed)
 
@@ -99,44 +104,61 @@ class AppliedScripts:
                 continue
             if live and (live.phase is Phase.STARTING or (live.is_active and name in self._code.jobs)):
                 continue
-            tried = self.tried.pop(name)
+            attempt = self.tried.pop(name)
+            if live and (live.started_at or 0.0) < attempt.tried_at:
+                continue
             if live is None or has_succeeded(live) or live.phase not in (Phase.FAILED, Phase.BROKEN):
-                succeeded |= tried
+                succeeded |= attempt.tried
             elif self._code.spec.lifetimes.get(name) is not Lifetime.SERVER:
-                failed.update(tried)
+                failed.update(attempt.tried)
         self.files = {name: succeeded[name] for name in succeeded.keys() - failed} | self.files
 
-    def migrations(self, service: Service) -> set[str]:
+    def _migrations_of(self, name: str) -> set[str]:
         """Return the migrations that a service sees, also in its image's build context."""
-        code, mounts = self._code, self._code.mounts(service)
-        declared = [(code.root / folder).resolve() for folder in code.spec.migrations]
+        code, service = self._code, self._code.services[name]
+        mounts = code.mounts(service)
         found = set()
-        for top in {*code.folders(service), *filter(os.path.isfile, mounts), code.context(service)} - {None}:
-            for path in code.baselines.listing(top, Scope.PROJECT):
-                name = code.name(path)
-                # Either name may tell what a folder holds, as in `./migrations:/sql` and `./db:/migrations`.
-                target = mounts[top] + path.removeprefix(str(top)) if top in mounts else name
-                if declared:
-                    counts = any(map(Path(path).is_relative_to, declared))
-                else:
-                    counts = (is_migration(name) or is_migration(target)) and series_folder(name) is not None
-                if counts and not code.is_ignored(Path(path)):
-                    found.add(name)
+        tops = {*code.folders(service), *filter(os.path.isfile, mounts), code.context(service)}
+        for top in filter(None, tops):
+            found |= self._below(top, mounts.get(top, ""))
         return found - self._all_init_scripts if found else found
+
+    def _migrations_below(self, top: Path, mounted_at: str) -> set[str]:
+        code = self._code
+        declared = tuple(f"{(code.root / folder).resolve()}/" for folder in code.spec.migrations)
+        found = set()
+        for path in code.baselines.listing(top, Scope.PROJECT):
+            name = code.name(path)
+            # Either name may tell what a folder holds, as in `./migrations:/sql` and `./db:/migrations`.
+            target = mounted_at and mounted_at + path.removeprefix(str(top))
+            is_numbered = (is_migration(name) or is_migration(target)) and series_folder(name, target)
+            counts = f"{path}/".startswith(declared) if declared else is_numbered
+            if counts and not code.is_ignored(Path(path)):
+                found.add(name)
+        return found
 
     @cached_property
     def _all_init_scripts(self) -> set[str]:
         return {name for service in self._code.spec.services for name in self.init_scripts(service)}
 
+    def _rank_of(self, name: str) -> int:
+        """Return 0 for a service that lists a migrations' folder, or else 1 for a job and 2 for a server."""
+        code = self._code
+        listed = self._names(code.services[name].restart_on_change or ()) - {"."}
+        seen = self.migrations(name) if listed else ()
+        if listed & self._names(code.spec.migrations).union(*map(migration_folders, seen)):
+            return 0
+        return 1 if name in code.jobs else 2
+
+    def _names(self, paths: Collection[str]) -> set[str]:
+        return {self._code.name((self._code.root / path).resolve()) for path in paths}
+
     def applied_by(self, service: Service) -> set[str]:
-        """Return the migrations that a service's start records. A server leaves some to the jobs."""
-        found = self.migrations(service)
-        if service.name in self._code.jobs:
-            return found
-        for job in self._code.spec.services:
-            is_job = job.name in self._code.jobs and job.auto_start
-            if found and is_job and (is_migrator(job) or not self._code.is_declared(job)):
-                found -= self.migrations(job)
+        """Return the migrations that a service's start records: those that no service of lower rank sees."""
+        found = self.migrations(service.name)
+        for other in self._code.spec.services:
+            if found and other.auto_start and self._rank(other.name) < self._rank(service.name):
+                found = found - self.migrations(other.name)
         return found
 
     def init_scripts(self, service: Service) -> set[str]:
@@ -168,9 +190,15 @@ class AppliedScripts:
                 found[name] = git_files.blob_id(path) or f"{path.stat().st_size} bytes"
         return found
 
-    def note_start(self, service: Service, migrations: Mapping[str, str], init: Mapping[str, str]) -> None:
-        """Note a start with these digests. An init script that fails does not run again either."""
-        self.tried[service.name] = dict(migrations)
+    def note_attempt(self, service: Service, migrations: Collection[str], at: float) -> None:
+        """Save the new migrations that a start will try, so that a kill loses none. Raises FG0756."""
+        new = self.digests(set(migrations).difference(self.files))
+        if new:
+            self.save({service.name: _Entry(tried=new, tried_at=at)})
+        self.tried[service.name] = _Entry(tried=new, tried_at=at)
+
+    def note_start(self, service: Service, migrations: Collection[str], init: Mapping[str, str]) -> None:
+        """Note a start that saw these scripts. An init script that fails does not run again either."""
         if service.name not in self._code.jobs:
             self._seen[service.name] = sorted({*migrations, *init})
         if service.name not in self.started:
@@ -186,12 +214,12 @@ class AppliedScripts:
                 older = [
                     one for one in scripts if changed_at(self._code.root / one) < (live.started_at or 0.0)
                 ]
-                self.note_start(service, {}, self.digests([*older, *_inline_scripts(service)]))
+                self.note_start(service, (), self.digests([*older, *_inline_scripts(service)]))
 
     def changed(self) -> dict[str, str]:
         """Return the present digests of the recorded scripts that have changed or gone."""
         code = self._code
-        folders = [code.name((code.root / folder).resolve()) for folder in code.spec.migrations]
+        folders = self._names(code.spec.migrations)
         changed = {}
         for name, digest in self.digests(self.files).items():
             if digest == self.files[name] or code.is_ignored(code.root / name):
@@ -203,25 +231,38 @@ class AppliedScripts:
         return changed
 
     def unrecorded(self, scripts: Collection[str]) -> set[str]:
-        return set(scripts).difference(self.files, *self.tried.values())
+        return set(scripts).difference(self.files, *(one.tried for one in self.tried.values()))
 
     def missed_by(self, server: Service) -> set[str]:
         """Return the migrations that came after a server's last start, whoever has recorded them since."""
-        seen = self._seen.get(server.name)
-        return set() if seen is None else self.applied_by(server).difference(seen)
+        live = self._jobs.observed.get(Key("service", server.name))
+        if server.name not in self._seen or live is None:
+            return set()
+        unseen = self.migrations(server.name).difference(self._seen[server.name])
+        return {name for name in unseen if changed_at(self._code.root / name) >= (live.started_at or 0.0)}
+
+    def record_for_tests(self) -> None:
+        """Record the project's migrations if only the test command can apply them to the lab's stores."""
+        services = [one for one in self._code.spec.services if one.auto_start or one.name in self.started]
+        if any(map(self._code.is_store, services)) and not any(self.migrations(one.name) for one in services):
+            found = self._below(git_files.repository_of(self._code.root) or self._code.root, "")
+            self.files |= self.digests(self.unrecorded(found - self._all_init_scripts))
+            self.save()
 
     def accept(self, scripts: Collection[str]) -> None:
         """Record the scripts as they are now, and forget those that are gone."""
         self.files = {name: digest for name, digest in (self.files | self.digests(scripts)).items() if digest}
         self._seen = {server: sorted({*seen, *scripts}) for server, seen in self._seen.items()}
 
-    def save(self) -> None:
+    def save(self, attempts: Mapping[str, _Entry] = {}) -> None:
         """Write the record to disk if it has changed. Raises OperationFailed FG0756."""
-        entries = {name: _Entry(tried=tried) for name, tried in self.tried.items() if tried}
+        entries = {name: one for name, one in {**self.tried, **attempts}.items() if one.tried}
         entries[""] = _Entry(stores=sorted(self.started), files=self.files, seen=self._seen)
         own = {name: entry.model_dump() for name, entry in entries.items()}
-        if own != self._stored.get(self._part) and (self.started or self._stored):
-            cache_files.write(self._file, {"": self._stored.get("", {}), self._part: own})
+        if own != self._stored.get(self._part) and (self.started or self._stored or attempts):
+            stored = {"": self._stored.get("", {}), self._part: own}
+            cache_files.write(self._file, stored)
+            self._stored = stored
 
 
 def _inline_scripts(service: Service) -> dict[str, str]:

@@ -1,6 +1,6 @@
 """Record what a run starts each service with, so that tests and later runs can find edits.
 
-The records are optional. Without them, edits are detected from the files' timestamps.
+The baselines are optional. Without them, edits are detected from the files' timestamps.
 """
 
 import os
@@ -59,26 +59,31 @@ class CodeRecorder:
         if service is None or not _may_start(change, self._jobs.observed.get(key)):
             yield
             return
-        began = time.time()
-        baseline, migrations, init = Baseline(), {}, {}
-        with self._lock, suppress(ForgeError):
-            baseline = self._baseline(key, service)
+        began = time.time() - _CLOCK_TICK_S
+        baseline = Baseline()
+        with self._lock:
+            with suppress(ForgeError):
+                baseline = self._baseline(key, service)
             # With `--no-build`, the image lacks the latest edits.
-            unbuilt = {
-                self._code.name(path) for path, digest in baseline.built_from.items() if digest == _OLDER
-            }
-            migrations = self._applied.digests(self._applied.applied_by(service) - unbuilt)
+            unbuilt = {self._code.name(path) for path, one in baseline.built_from.items() if one == _OLDER}
             init = self._applied.digests(self._applied.init_scripts(service))
-        yield
-        with suppress(ForgeError):
-            live = self._inspect(key.name)
-            if live is None or live.started_at is None or live.started_at < began - _CLOCK_TICK_S:
-                return
+            self._applied.note_attempt(service, self._applied.applied_by(service) - unbuilt, began)
+        live = None
+        try:
+            yield
+        finally:
+            with suppress(ForgeError):
+                live = self._inspect(key.name)
+                if live is None:
+                    with self._lock:
+                        self._applied.tried.pop(key.name, None)
+        if live is not None and live.started_at is not None and live.started_at >= began:
             baseline.started_at = live.started_at
             with self._lock:
                 self._started[key.name] = baseline
-                self._applied.note_start(service, migrations, init)
-            baseline.volumes = self._filled_volumes(service, live)
+                self._applied.note_start(service, self._applied.migrations(key.name) - unbuilt, init)
+            with suppress(ForgeError):
+                baseline.volumes = self._filled_volumes(service, live)
 
     def _baseline(self, key: Key, service: Service) -> Baseline:
         baseline = Baseline(listings=self._listed(key))
@@ -125,6 +130,7 @@ class CodeRecorder:
                     self._baselines.update(name, baseline)
             if self._started:
                 self._baselines.prune()
+        with suppress(ForgeError):
             tried = [self._inspect(name) for name in self._applied.tried]
             self._applied.settle({live.key: live for live in tried if live})
             self._applied.save()

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from forge.app.restarts.service_code import LabCode, command_line, is_migrator
+from forge.app.restarts.service_code import LabCode, command_line
 from forge.host.baselines import Run
 from forge.host.file_lists import GitStatus, Scope, changed_at
 from forge.plan.details import Mark
@@ -13,7 +13,7 @@ from forge.plan.readiness.lifetimes import has_succeeded
 from forge.plan.resources import ImageResource
 from forge.plan.restarts.command_files import command_files
 from forge.plan.restarts.planning import JobRepeats
-from forge.plan.restarts.source_files import has_code_suffix, is_migration, is_written_by_programs
+from forge.plan.restarts.source_files import has_code_suffix, is_written_by_programs
 from forge.plan.values import Desired, Key, Observed, Phase
 from forge.spec.lifetime import Lifetime
 from forge.state.model import State
@@ -65,8 +65,11 @@ class Jobs:
         return wanted
 
     def _has_own_change(self, key: Key) -> bool:
-        is_declared = self.code.is_declared(self.services[key.name])
-        return self.has_new_settings(key) or (not is_declared and bool(self.own_edits(key)))
+        """Whether a job's settings have changed, or, if it lists no paths, a file that it names."""
+        job = self.services[key.name]
+        edits = () if self.code.is_declared(job) else self.edits(key)
+        named = self.code.single_files(job)
+        return self.has_new_settings(key) or any(path in named or self._names(key, path) for path in edits)
 
     def _has_old_build(self, key: Key, live: Observed) -> bool:
         for image in self.built_images(key):
@@ -116,20 +119,6 @@ class Jobs:
             if self._names(key, path) or (not self.code.is_declared(job) and self._counts(key, path, is_new)):
                 found.add(path)
         return found
-
-    def own_edits(self, key: Key) -> list[Path]:
-        """Return the edits for which a job is worth repeating: its named files and its migrations."""
-        job = self.services[key.name]
-        migrators = {
-            name for name in self.code.jobs & self.services.keys() if is_migrator(self.services[name])
-        }
-        migrates = key.name in migrators or not migrators
-        named = self.code.single_files(job)
-        return sorted(
-            path
-            for path in self.edits(key)
-            if path in named or self._names(key, path) or (migrates and is_migration(self.code.name(path)))
-        )
 
     def _names(self, key: Key, built: Path) -> bool:
         """Whether a job's command names a file of its image. The build may have put it in any folder."""

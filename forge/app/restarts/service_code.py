@@ -5,7 +5,6 @@ says otherwise with `restartOnChange` or `ignoreEdits`.
 """
 
 import os
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import cache, cached_property
@@ -37,10 +36,6 @@ def command_line(service: Service) -> str:
     return " ".join((*(service.entrypoint or ()), *service.command, *service.args))
 
 
-def is_migrator(job: Service) -> bool:
-    return re.search("migrat|alembic|release", f"{job.name} {command_line(job)}", re.IGNORECASE) is not None
-
-
 class LabCode:
     """The files of a lab's services, as they are when first asked for. *key* is the lab's fingerprint key."""
 
@@ -49,6 +44,7 @@ class LabCode:
         self.spec = spec
         self.services = {service.name: service for service in spec.services}
         self.root = lab.root.resolve()
+        self.key = key
         self.baselines = Baselines(lab.state_dir, key)
         self._repository_of = cache(git_files.repository_of)
         self._patterns = cache(lambda: gitignore_spec(spec.ignore_edits))
@@ -180,9 +176,9 @@ class LabCode:
         return is_listed or self._step_inputs.isdisjoint((path, *path.parents))
 
     def listed_edits(self, run: Run, source: str) -> Iterator[Path]:
-        """Yield the edits at or below one path of `restartOnChange`. Each call reads the disk again."""
+        """Yield the edits at or below one path of `restartOnChange`."""
         top, named = Path(source).resolve(), self.named(self.services[run.service])
-        for edit in Baselines(self.lab.state_dir).below(run, Path(source), Scope.SOURCES):
+        for edit in self.baselines.below(run, Path(source), Scope.SOURCES):
             path = top / edit.path.relative_to(source)
             if path == top or self.matters(path, is_listed=True):
                 yield path

@@ -44,6 +44,9 @@ class ServiceInputs:
         self._image_ids = {key: found.id for key, found in observed.items() if key.kind == "image"}
         self.reloaded_at: dict[Key, float] = {}
 
+    def reread_files(self) -> None:
+        self._code.baselines = Baselines(self._code.lab.state_dir, self._code.key)
+
     def triggers(self, desired: Desired, found: Observed) -> Iterator[RestartTrigger]:
         user = str(desired.key)
         for image in (need.key for need in desired.needs if need.key.kind == "image" and found.image_id):

@@ -113,6 +113,7 @@ class RestartTracker:
 
     def is_outdated(self, desired: Desired) -> bool:
         """Whether a service's inputs differ, at this point of the run, from those it started with."""
+        self.services.reread_files()  # a job of this run may have generated some
         return any(trigger.changed for trigger in self._of_service(desired))
 
     def begin(self, actions: Iterable[Action], cancel: Cancel) -> None:

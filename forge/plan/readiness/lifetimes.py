@@ -20,6 +20,7 @@ from forge.plan.values import Desired, Key, Observed, Phase, Recorded, RecordPha
 from forge.spec.lifetime import Lifetime
 
 IF_ONCE = "if it must run only once, as `createdb` must, give it `job: true` in forge.yaml"
+HOW_TO_REPEAT = "`praxis-forge service start JOB` repeats a job, but a seed may then delete or double rows"
 IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
 
 
@@ -137,21 +138,21 @@ def left_out(
 
     Args:
         started: The services that the run has started.
-        changed_files: The job's own files, such as its migrations, that have changed since it ran.
+        changed_files: The job's files that have changed since it ran.
     """
     if not desired.start:
         return ""
-    how = f"to run it, use {command_to_run([desired.key.name])}"
     if changed_files:
         return WarningNote(
             f"the job {desired.key.name} has completed before, and is not repeated, although its "
-            f"files have changed: {list_files(changed_files)}; {how}"
+            f"files have changed: {list_files(changed_files)}; list those that it must run for under "
+            f"`restartOnChange`. Otherwise, {HOW_TO_REPEAT}"
         )
     for dependency in desired.depends_on or ():
         if dependency in started:
             return WarningNote(
-                f"{dependency} has started anew, but the job {desired.key.name} has not; {how}"
+                f"{dependency} has started anew, but the job {desired.key.name} has not; {HOW_TO_REPEAT}"
             )
     if is_whole_up and isinstance(desired.resource, ServiceResource) and desired.resource.compose_defaults:
-        return f"the job {desired.key.name} has completed before, and is not repeated; {how}"
+        return f"the job {desired.key.name} has completed before, and is not repeated; {HOW_TO_REPEAT}"
     return ""

@@ -24,7 +24,7 @@ _CODE_SUFFIXES = frozenset(
     | {"ex", "exs", "erl", "hrl", "gleam", "hs", "ml", "lisp", "scm", "rkt", "sql"}
     | {"conf", "cnf", "cfg", "config", "ini", "toml", "yaml", "yml", "acl", "properties", "env"}
 )
-_BELOW_MIGRATIONS = re.compile(r"(^|/)(migrat[^/]*|alembic)/", re.IGNORECASE)
+_BELOW_MIGRATIONS = re.compile(r"(^|/)(migrat[^/]*|[^/]*_migrate|alembic)/", re.IGNORECASE)
 _DUMP = re.compile(r"(dump|backup)s?[-_\d]*(/|\.sql$)", re.IGNORECASE)
 
 
@@ -42,15 +42,24 @@ def has_code_suffix(path: str) -> bool:
 
 
 def is_migration(path: str) -> bool:
-    """Return True for a file below `migrat*` or `alembic`, and for a `*.sql` file that is no dump."""
+    """Return True for a file below a folder of migrations, and for a `*.sql` file that is no dump."""
     return bool(_BELOW_MIGRATIONS.search(path)) or (path.lower().endswith(".sql") and not _DUMP.search(path))
 
 
-def series_folder(migration: str) -> PurePosixPath | None:
+def series_folder(migration: str, mounted_at: str = "") -> PurePosixPath | None:
     """Return the folder of a numbered migration's series, or None for a file such as `env.py`."""
     path = PurePosixPath(migration)
     if path.name.startswith(".") or path.name == "__init__.py":
         return None
     if re.match(r"V?\d", path.parent.name):  # as Prisma's 20240131_orders/migration.sql
         return path.parent.parent
-    return path.parent if re.match(r"[vV]?\d", path.name) or path.parent.name == "versions" else None
+    # Doctrine writes Version20240131120000.php. Elsewhere, such a name is more likely that of a snapshot.
+    is_in_folder = _BELOW_MIGRATIONS.search(migration) or _BELOW_MIGRATIONS.search(mounted_at)
+    number = r"[vV]?\d|[A-Za-z]+\d{6}" if is_in_folder else r"[vV]?\d"
+    return path.parent if re.match(number, path.name) or path.parent.name == "versions" else None
+
+
+def migration_folders(migration: str) -> set[str]:
+    """Return the folder of a migration's series, and those above it with a name such as `migrations`."""
+    named = [one for one in PurePosixPath(migration).parents if _BELOW_MIGRATIONS.match(f"{one.name}/")]
+    return {str(one) for one in (series_folder(migration, "migrations/"), *named) if one}

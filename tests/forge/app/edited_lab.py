@@ -1,6 +1,7 @@
 """A lab of containers on a fake machine, whose files a test edits."""
 
 import json
+import re
 import time
 from dataclasses import replace
 
@@ -70,7 +71,10 @@ class Project(FakeLab):
         self.settle()
 
     def test(self, *, ignores_edits=False, **flags):
-        """Update the lab as tests do. Return RESET, the error's first command, or the replaced services."""
+        """Update the lab as tests do. Return the replaced services, RESET, or the error's advice.
+
+        That is `ask` with the jobs that need `restartOnChange`, and then its commands.
+        """
         before = {thing.id for thing in self.machine.containers.values()}
         guard = OldCodeGuard(self.lab, ignores_edits=ignores_edits, **flags)
         request = replace(self.request, repeats_one_offs=False, guard=guard)
@@ -78,14 +82,17 @@ class Project(FakeLab):
             assert up.up(self.lab, self.listener, self.cancel, request, TEST)[1].is_complete
         except Unhealthy as error:
             self.refusal = error
-            is_reset = "--accept-migrations" in error.hint
-            return RESET if is_reset else error.hint.split("`")[1].removeprefix("praxis-forge ")
+            if error.hint.startswith("reset"):
+                return RESET
+            asked = [f"ask {jobs}" for jobs in re.findall("list the files that (.*) must run", error.hint)]
+            advice = error.hint.partition(" test again")[0]
+            return ", ".join([*asked, *re.findall("`praxis-forge ([^`]*)`", advice)])
         return " ".join(one.key.name for one in self.machine.containers.values() if one.id not in before)
 
     def block(self):
         """Return the `spec` that the last refusal has suggested."""
         lines = self.refusal.snippet
-        return yaml.safe_load("\n".join(lines[lines.index("spec:") :]))["spec"]
+        return yaml.safe_load("\n".join(lines[lines.index("spec:") :]))["spec"] or {}
 
     def paste(self):
         block = self.block()

@@ -2,13 +2,16 @@
 
 import json
 import subprocess
+import time
 
 import pytest
 
-from forge.app import down
+from forge.app import down, up
+from forge.app.restarts.applied_scripts import AppliedScripts
 from forge.app.retention import Retention
 from forge.app.state_cleanup import APPLIED_SCRIPTS
 from forge.host import git_files
+from forge.testing.old_code import OldCodeGuard
 from tests.forge.app.edited_lab import DB, JOB, PROJECT, RESET, Project
 from tests.forge.kit.compose import write_files
 
@@ -40,6 +43,14 @@ def down_v(project):
         *(
             (name, True)
             for name in ("db/20240131_a/migration.sql", "migrations/2_backup.sql", "db/migrate/1_a.rb")
+        ),
+        ("migrations/Version20240131120000.php", True),
+        ("src/migrations/Migration20240131120000.ts", True),
+        ("migration/src/m240131_120000_orders.rs", True),
+        ("db/animals_migrate/20240131120000_orders.rb", True),
+        *(
+            (name, False)
+            for name in ("db/snapshot20240131.sql", "migrations/helper2.py", "db/changelog/1.xml")
         ),
         *((name, False) for name in ("alembic/env.py", "migrations/meta/_journal.json", "schema.sql")),
         *((name, False) for name in ("backups/2024.sql", "2024-01-31-dump.sql", "api/v1/queries.sql")),
@@ -93,6 +104,7 @@ def test_the_error_lists_the_data_and_joins_no_deletion_to_the_flag(project):
     project.edit("migrations/0001.sql")
     project.test()
     assert "down" not in project.refusal.hint
+    assert "If the reset is done, or the file never ran, only --accept-migrations" in project.refusal.hint
     assert project.refusal.detail[1:] == (
         "These hold data:",
         "  service db, which `praxis-forge down -v db` empties",
@@ -135,20 +147,93 @@ def test_a_committed_database_does_not_keep_the_record(project):
     assert project.test() == "web"
 
 
+EVERYTHING = PROJECT | {"restartOnChange": ["."]}
+LISTS = PROJECT | {"restartOnChange": ["migrations"]}
+
+
 @pytest.mark.parametrize(
-    ("services", "command"),
+    ("services", "advice", "needed"),
     [
-        ({"web": RELOADER}, "service restart web"),
-        ({"web": RELOADER, "seed": RELOADER | JOB}, "service restart web"),
-        ({"web": PROJECT | {"restartOnChange": ["."]}, "migrate": RELOADER | JOB}, "service start migrate"),
+        ({"web": RELOADER}, "service restart web", "web"),
+        ({"web": RELOADER, "seed": RELOADER | JOB}, "ask seed, service restart web", "seed web"),
+        ({"web": EVERYTHING, "migrate": RELOADER | JOB}, "ask migrate", "migrate"),
+        ({"web": RELOADER, "codegen": LISTS | JOB, "seed": RELOADER | JOB}, "service restart web", "web"),
+        ({"web": EVERYTHING, "seed": PROJECT | JOB | {"restartOnChange": ["app"]}}, "ask seed", "seed"),
     ],
 )
-def test_a_new_migration_stops_tests_despite_any_empty_list(project, services, command):
+def test_a_new_migration_stops_tests_despite_any_list(project, services, advice, needed):
     project.start(**services)
     project.edit("migrations/0002.sql")
-    assert project.test() == command
-    project.start_again(command.split()[-1])
-    assert project.test() in ("", "web")
+    assert project.test() == advice
+    for name in needed.split():
+        assert project.test().startswith(("ask", "service"))
+        project.start_again(name)
+    assert project.test() in ("", "web", "codegen")
+
+
+@pytest.mark.parametrize(
+    ("listed", "advice"),
+    [
+        ("shop/alembic/versions", "ask migrate"),
+        ("./shop/alembic/", "ask migrate"),
+        ("shop", "seed"),
+        ("migrate.sh", "seed"),
+    ],
+)
+def test_only_a_service_that_lists_a_folder_of_migrations_applies_those_of_a_new_app(project, listed, advice):
+    write_files(project.folder, {"shop/alembic/versions/a.py": "", "migrate.sh": ""})
+    project.start(migrate=PROJECT | JOB | {"restartOnChange": [listed]}, seed=EVERYTHING | JOB)
+    project.edit("blog/migrations/0001_initial.py")
+    assert project.test() == advice
+
+
+def test_a_server_that_lists_the_folder_spares_the_seed(project):
+    project.start(web=LISTS, seed=RELOADER | JOB)
+    project.edit("migrations/0002.sql")
+    assert (project.test(), project.test()) == ("web", "")
+
+
+@pytest.mark.parametrize(
+    ("services", "result"),
+    [({"db": DB}, RESET), ({"db": DB, "app": PROJECT | {"autoStart": False}}, RESET), ({"proxy": {}}, "")],
+    ids=["a store", "a store and a service that never ran", "no store"],
+)
+def test_a_lab_of_stores_records_what_the_test_command_may_apply(project, services, result):
+    project.start(**services)
+    project.edit("migrations/0001.sql", "before any test")
+    guard = OldCodeGuard(project.lab, ignores_edits=True)
+    guard.check_plan(up.plan(project.lab, project.listener.note, project.request))
+    guard.record_migrations()
+    project.edit("migrations/0002.sql")
+    assert project.test() == ""
+    project.edit("migrations/0001.sql")
+    assert project.test() == result
+
+
+@pytest.mark.parametrize(("has_started", "result"), [(True, RESET), (False, "ask migrate")])
+def test_a_killed_up_has_recorded_a_migration_only_if_the_job_started(project, has_started, result):
+    project.start(db=DB, migrate=MIGRATE)
+    project.edit("migrations/0002.sql")
+    record, at_the_kill = project.lab.state_dir / APPLIED_SCRIPTS, []
+    project.machine.before = lambda _: at_the_kill.append(record.read_text())
+    if has_started:
+        project.start_again("migrate")
+    else:
+        prepared = up.plan(project.lab, project.listener.note, project.request)
+        migrate = prepared.jobs.services["migrate"]
+        AppliedScripts(prepared.jobs).note_attempt(migrate, ["migrations/0002.sql"], time.time())
+        at_the_kill.append(record.read_text())
+    record.write_text(at_the_kill[-1])
+    project.edit("migrations/0002.sql", "again")
+    assert project.test() == result
+
+
+def test_a_start_fails_if_its_new_migration_cannot_be_saved(project):
+    project.declare(db=DB, migrate=MIGRATE, other=JOB)
+    (project.lab.state_dir / APPLIED_SCRIPTS).mkdir(parents=True)
+    failed = project.up()[1].failed
+    assert {key.name: error.code for key, error in failed.items()} == {"migrate": "FG0756"}
+    assert "lab-migrate" not in project.machine.containers
 
 
 def test_the_flag_accepts_a_migration_that_was_applied_by_hand(project):
@@ -160,7 +245,7 @@ def test_the_flag_accepts_a_migration_that_was_applied_by_hand(project):
 
 
 @pytest.mark.parametrize(
-    ("job", "result"), [({}, "service start setup"), ({"autoStart": False}, RESET)], ids=["job", "on demand"]
+    ("job", "result"), [({}, "ask setup"), ({"autoStart": False}, RESET)], ids=["job", "on demand"]
 )
 def test_a_server_does_not_record_what_is_left_to_a_job(project, job, result):
     project.start(web=RELOADER, setup=PROJECT | JOB | job)

@@ -1,9 +1,11 @@
 """Which edits stop tests on a lab of containers, and that tests repeat no job. The machine is a fake one."""
 
 import json
+import re
 import subprocess
 
 import pytest
+import yaml
 
 from forge.app.restarts import code_recorder
 from forge.errors import UsageError
@@ -73,8 +75,7 @@ def test_one_block_covers_all_services(project):
     project.start(**SHOP)
     project.edit("README.md")
     project.test()
-    lines = {"cache": ["nginx.conf"], "migrate": ["migrations"], "seed": [], "web": ["."]}
-    lines["worker"] = ["app", "schema.sql"]
+    lines = {"cache": ["nginx.conf"], "web": ["."], "worker": ["app", "schema.sql"]}
     assert project.block() == {
         "ignoreEdits": ["/notes", "/tests", "/README.md"],
         "services": [{"name": name, "restartOnChange": paths} for name, paths in lines.items()],
@@ -89,14 +90,18 @@ def test_one_block_covers_all_services(project):
         ("spec/openapi.yaml", "web"),
         ("-schema.sql", "web worker"),
         ("migrations/0002.sql", "migrate web"),
-        ("app/seed.py", "service start seed"),
+        ("app/seed.py", "ask seed"),
     ],
 )
-def test_after_the_block_is_pasted(project, name, result):
+def test_after_the_block_is_pasted_and_its_questions_are_answered(project, name, result):
     project.start(**{name: SHOP[name] for name in ("db", "migrate", "seed", "web", "worker")})
     project.edit("README.md", "once")
     project.test()
     project.paste()
+    answers = {"migrate": ["migrations"], "seed": []}
+    project.declare(
+        **project.services | {job: SHOP[job] | {"restartOnChange": answers[job]} for job in answers}
+    )
     assert project.test() == ""
     project.edit(name, "again")
     assert sorted(project.test().split()) == sorted(result.split())
@@ -108,11 +113,12 @@ def test_after_the_block_is_pasted(project, name, result):
         ({"volumes": ["./tests:/app/tests"]}, True),
         ({"volumes": ["./tests:/home/wiremock"]}, False),
         ({"volumes": ["./tests/nginx:/etc/nginx"]}, False),
+        (JOB | {"volumes": ["./tests:/fixtures"]}, False),
         (PROJECT | {"args": ["python3", "tests/kit.py"]}, False),
         (PROJECT | {"args": ["npm", "--prefix", "tests/nginx", "start"]}, False),
     ],
 )
-def test_the_block_ignores_no_tests_that_a_server_is_known_to_use(project, server, is_offered):
+def test_the_block_ignores_no_tests_that_a_service_is_known_to_use(project, server, is_offered):
     project.start(web=PROJECT, mock=server)
     project.edit("app/web.py")
     project.test()
@@ -129,22 +135,26 @@ def test_the_block_ignores_no_tests_in_which_a_process_runs(project):
     assert project.block()["ignoreEdits"] == ["/README.md"]
 
 
-@pytest.mark.parametrize(
-    ("output", "gets_a_line"),
-    [
-        ("dist/server.js", False),
-        ("server", False),
-        ("node_modules/a.js", True),
-        ("app/__pycache__/a.pyc", True),
-    ],
-)
-def test_the_block_does_not_excuse_a_job_that_may_build_what_a_server_runs(project, output, gets_a_line):
-    write_files(project.folder, {".gitignore": "dist/\n/server\nnode_modules/\n*.pyc\n", output: "built"})
-    subprocess.run(["git", "init", "-q", project.folder], check=True)
-    project.start(build=PROJECT | JOB, web=PROJECT | {"args": ["./server"]})
-    project.edit("app/web.py")
+@pytest.mark.parametrize("servers", [{}, {"web": PROJECT}], ids=["jobs alone", "with a server"])
+@pytest.mark.parametrize("job", ["migrate", "release", "seed", "assets"])
+def test_pasting_the_block_hides_no_edit_from_a_job_and_no_command_names_it(project, job, servers):
+    project.start(**servers, **{job: PROJECT | JOB})
+    project.edit("app/page.html")
     project.test()
-    assert ("build" in [entry["name"] for entry in project.block()["services"]]) == gets_a_line
+    project.paste()
+    assert project.test() == f"ask {job}"
+    assert f"start {job}" not in project.refusal.hint
+    assert "service start JOB` repeats a job, but a seed may" in project.refusal.hint
+
+
+def test_each_answer_in_the_block_is_valid_once_it_is_uncommented(project):
+    project.start(assets=SHOP["assets"], web=PROJECT)
+    project.edit("app/page.html")
+    project.test()
+    name, *answers = [line.replace("# ", "", 1) for line in project.refusal.snippet if "    # " in line][1:]
+    assert [yaml.safe_load(f"{name}\n{answer}") for answer in answers] == [
+        [{"name": "assets", "restartOnChange": paths}] for paths in (["app"], ["PATH"], [])
+    ]
 
 
 def test_the_block_has_a_mount_outside_the_lab(project):
@@ -166,10 +176,10 @@ def test_a_store_that_rewrites_its_settings_gets_an_empty_list(project):
 @pytest.mark.parametrize(
     ("sources", "name", "result"),
     [
-        *((None, name, "service start seed") for name in ("app/seed.py", "app/web.py", "schema.sql")),
-        ([], "app/seed.py", "service start seed"),
+        *((None, name, "ask seed") for name in ("app/seed.py", "app/web.py", "schema.sql")),
+        ([], "app/seed.py", "ask seed"),
         ([], "app/web.py", ""),
-        (["schema.sql"], "app/seed.py", "service start seed"),
+        (["schema.sql"], "app/seed.py", "ask seed"),
         (["schema.sql"], "schema.sql", "seed"),
     ],
     ids=str,
@@ -181,19 +191,21 @@ def test_an_edit_in_a_jobs_mount(project, sources, name, result):
 
 
 @pytest.mark.parametrize(
-    ("name", "jobs"),
-    [("app/web.py", []), ("app/seed.py", ["seed"]), ("migrations/0002.sql", ["migrate"])],
+    ("name", "named"),
+    [("app/web.py", ["web", "migrate"]), ("app/seed.py", ["web", "migrate", "seed"]), ("a.log", [])],
 )
-def test_up_warns_only_of_a_jobs_named_files_and_its_migrations(project, name, jobs):
-    project.start(migrate=PROJECT | JOB, seed=SEED)
+def test_up_names_the_servers_and_jobs_that_run_edited_code(project, name, named):
+    project.start(web=PROJECT, migrate=PROJECT | JOB, seed=SEED | {"restartOnChange": []})
     project.edit(name)
     project.up()
-    assert [note.split("the job ")[1].split()[0] for note in project.notes if "have changed" in note] == jobs
+    said = "\n".join(project.notes)
+    assert re.findall(r"(?:the job|changed after) (\w+)", said) == named
+    assert not re.search("service start [a-z]", said)
 
 
 @pytest.mark.parametrize(
     ("sources", "result"),
-    [(None, "service start seed"), ([], "service start seed"), (["app/seed.py"], "seed")],
+    [(None, "ask seed"), ([], "ask seed"), (["app/seed.py"], "seed")],
     ids=str,
 )
 def test_only_a_list_lets_tests_repeat_a_job_for_its_settings(project, sources, result):

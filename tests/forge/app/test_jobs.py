@@ -136,7 +136,7 @@ def test_up_names_a_job_that_compose_would_repeat(lab):
     lab.write(file(f"name: a, {COMPOSE}, {ENDS}, job: true, dependsOn: [db]", "name: db"))
     lab.up()
     assert not runs_again(lab)
-    assert "`praxis-forge service start a`" in lab.notes[-1]
+    assert "`praxis-forge service start JOB`" in lab.notes[-1]
     services.stop(lab.lab, ["db"], lab.listener, open_host=lab.open_host)
     assert not runs_again(lab)
     assert lab.notes[-1].startswith("warning: service/db has started anew, but the job a has not")

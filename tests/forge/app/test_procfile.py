@@ -1,5 +1,7 @@
 """The lab that `config init` writes beside a Procfile."""
 
+import subprocess
+
 import pytest
 
 from forge.app.lab import LabOptions, find
@@ -126,3 +128,31 @@ def test_an_edit_takes_effect_and_a_mistake_names_its_line(tmp_path):
     with pytest.raises(ConfigErrors) as raised:
         names_in(tmp_path)
     assert "Procfile:2" in str(raised.value.problems[0].place)
+
+
+@pytest.mark.parametrize(
+    ("repository", "expected"),
+    [(None, (".",)), ("app", (".",)), (".", None)],
+    ids=["no git", "root", "subfolder"],
+)
+def test_the_application_restarts_after_any_edit_unless_the_project_is_larger(
+    tmp_path, monkeypatch, repository, expected
+):
+    monkeypatch.setenv("GIT_CEILING_DIRECTORIES", str(tmp_path.parent))
+    folder = tmp_path / "app"
+    folder.mkdir()
+    if repository:
+        subprocess.run(["git", "init", "-q", tmp_path / repository], check=True)
+    text = written(folder, "web: a\nmail_worker: b\nrelease: c\ndb: d\ncss: e")
+    services = loaded_in(folder, text).environment.spec.services
+    assert [one.restart_on_change for one in services] == [expected, expected, None, None, None]
+
+
+def test_the_entry_of_a_deleted_line_is_named(tmp_path):
+    text = written(tmp_path, "web: a\nworker: b")
+    (tmp_path / "Procfile").write_text("web: a")
+    with pytest.raises(ConfigErrors) as refusal:
+        loaded_in(tmp_path, text)
+    (problem,) = refusal.value.problems
+    assert problem.message == 'the service "worker" has neither a command nor an image'
+    assert "delete this entry" in problem.help

@@ -66,7 +66,7 @@ volumes: {www: }"""
         project(*command)
     assert project.docker("ps", "-aq", "--filter=name=-assets") == first_run
     write_files(project.folder, {"ui/app.css": "new"})
-    assert "service start assets" in project("test", "--", "true", check=6).stderr
+    assert "the files that assets must run for" in project("test", "--", "true", check=6).stderr
 
 
 def test_an_init_script_in_a_build_needs_a_reset(project):
@@ -136,7 +136,7 @@ def test_a_restart_repeats_a_job_only_for_its_own_files(project):
     }
     write_files(project.folder, files | {"compose.yaml": json.dumps({"services": services})})
     project("up")
-    for edit, repeated in [("view.py", ""), ("migrations/1.sql", "migrate\n"), ("seed.sh", "seed\n")]:
+    for edit, repeated in [("view.py", ""), ("migrations/1.sql", ""), ("seed.sh", "seed\n")]:
         for command in (("service", "restart", "web"), ("run", "--rm", "web", "true")):
             name = edit.replace("1.sql", f"{len(command)}.sql")
             write_files(project.folder, {name: f"{files.get(name, '')}# {command}", "runs/log": ""})

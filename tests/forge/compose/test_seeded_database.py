@@ -77,5 +77,5 @@ def test_a_second_up_succeeds_as_under_compose(shop):
         shop.docker("stop", f"{shop.folder.name}-db")
         said = shop("up").stderr
         assert "service/create succeeded earlier" in said
-        assert "`praxis-forge --runtime docker service start seed`" in said
+        assert "`praxis-forge --runtime docker service start JOB`" in said
         shop("status", check=6)

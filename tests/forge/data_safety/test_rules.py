@@ -325,7 +325,7 @@ ON_EMBEDDED = {
         file("worker.sh", "exec sleep 601"), run("test --ignore-edits -- true"),
     ),
     "test stops on an edited migration until it is accepted, and on a new one until its job has run": (
-        *migrated(), file("schema/1.sql", "two"), stops("test --service tests", "FG0945", "schema/1.sql", "service start migrate", code=6),
+        *migrated(), file("schema/1.sql", "two"), stops("test --service tests", "FG0945", "schema/1.sql", "the files that migrate must run for", code=6),
         run("service start migrate"), stops("test --service tests", "FG0945", "down -v`", code=6),
         run("test --accept-migrations --service tests"), run("test --service tests"),
         file("schema/2.sql", "new"), stops("test -- true", "FG0945", "schema/2.sql", code=6), run("test --ignore-edits -- true"),

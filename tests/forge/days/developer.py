@@ -5,8 +5,9 @@ The right answers:
 - A test gives the verdict of a fresh lab, or stops. After the commands that it prints, or after its
   settings are pasted, it gives that verdict.
   The project's test compares the whole lab with the files on disk, so a fresh lab always passes.
+- The developer runs each printed command as it stands, and none of them repeats the seed.
 - Tests never change the developer's data, and a lab that they start never shows it to them.
-- Once those settings are pasted, an edit of a test or of the README stops nothing.
+- Once those settings are pasted and their questions answered, an edit of a test or of the README stops nothing.
 - Tests ask for a reset only if the store holds a migration that the files no longer have.
 """
 
@@ -26,6 +27,8 @@ import yaml
 from tests.forge.days import shop
 from tests.forge.kit import user_pytest
 from tests.forge.kit.compose import write_files
+
+RESET = "help: reset the database"
 
 _client = {}
 exec(shop.CLIENT, _client)
@@ -66,7 +69,7 @@ class Developer:
     def play(self, rounds):
         edits = [self.edit_code, self.edit_settings, self.edit_variable, self.edit_seed, self.add_migration]
         edits += [self.edit_migration, self.drop_migration, self.edit_test, self.edit_document, self.commit]
-        edits += [self.edit_text] * 3
+        edits += [self.edit_text] * 3 + [self.edit_assets]
         commands = [self.test] * 5 + [self.pytest, self.test_and_keep, self.up, self.down]
         commands += [self.rename_folder, self.test_in_worktree]
         if self.dice.random() < 0.85:
@@ -118,6 +121,9 @@ class Developer:
     def edit_seed(self):
         self.edit({"fixture.txt": str(self.count)})
 
+    def edit_assets(self):
+        self.edit({"ui/site.css": str(self.count)})
+
     def migrations(self):
         return sorted(
             str(path.relative_to(self.forge.folder)) for path in self.forge.folder.glob(self.pattern)
@@ -157,12 +163,12 @@ class Developer:
         """Return what the store holds, through the server."""
         (port,) = json.loads(self.read(".forge/state.json"))["network"]["ports"].values()
         seen = _client["ask"](("127.0.0.1", port), **changes)
-        return {name: seen[name] for name in ("rows", "schema", "seeds", "fixture")}
+        return {name: seen[name] for name in ("rows", "schema", "seeds", "carts", "fixture", "flavour")}
 
     def up(self):
         self.run("up", "--wait")
         assert self.tables()["rows"] == (self.rows or []), "the developer's rows have changed"
-        self.rows = self.tables(rows=[*(self.rows or []), self.count])["rows"]
+        self.rows = self.tables(rows=[*(self.rows or []), self.count], carts=[self.count])["rows"]
         if self.lab is not Lab.OWN:
             self.may_stop = self.has_edited  # the kept data may have other migrations
         self.lab = Lab.OWN
@@ -204,6 +210,7 @@ class Developer:
             "price": int(self.read("app/prices.py").split()[-1]),
             "settings": self.read("app/settings.ini"),
             "fixture": self.read("fixture.txt"),
+            "assets": self.read("ui/site.css"),
             "texts": {name: self.read(name) for name in self.texts},
             "schema": {name: self.read(name) for name in self.migrations()},
             "greeting": self.settings["greeting"],
@@ -230,19 +237,20 @@ class Developer:
         code, output = self.run_test(self.forge, *flags, is_new=is_new, with_pytest=with_pytest)
         if not is_new:
             after = self.tables()
-            if self.settings["pasted"]:  # the pasted lines ask tests to apply a new migration
+            if "web" in self.settings["pasted"]:  # the pasted lines ask tests to apply a new migration
                 after["schema"] = {name: after["schema"].get(name) for name in before["schema"]}
             assert after == before, "tests have changed the developer's data"
         if "FG0945" in output:
             assert not is_new, "a fresh lab is refused"
             assert self.may_stop, "an edit of a test or a document stops tests"
-            if "--accept-migrations" in output:
+            if RESET in output:
                 ran = before["schema"].items()
                 assert any(self.read(name) != text for name, text in ran), "a reset is asked for in vain"
             # A developer who pastes the settings tries again at once, and may then be told of a command.
-            if "restartOnChange" in output and self.dice.random() < 0.5:
+            if "- name: web" in output and self.dice.random() < 0.5:
                 self.paste(output)
                 code, output = self.run_test(self.forge, *flags, is_new=False, with_pytest=with_pytest)
+                self.answer_questions()
         if "FG0945" in output:
             flags += self.follow(output)
             code, output = self.run_test(
@@ -261,11 +269,33 @@ class Developer:
         self.settings["pasted"] |= {entry["name"]: entry for entry in spec.get("services", ())}
         self.write({})
 
+    def answer_questions(self):
+        folder = self.series.rpartition("/")[0]
+        answers = {"seed": [], "assets": self.dice.choice((["."], ["ui"]))}
+        if self.settings["has_job"]:
+            answers["release"] = self.dice.choice((["."], [folder]))
+        else:
+            answers["web"] = [".", folder]
+        self.settings["pasted"] |= {name: {"restartOnChange": paths} for name, paths in answers.items()}
+        self.write({})
+
+    def decide_on_jobs(self, advice):
+        """Repeat the jobs that an error asks about, but the seed only if its own inputs have changed."""
+        for job in "".join(re.findall("list the files that (.*) must run", advice)).split(", "):
+            if job == "seed":
+                self.settings["pasted"]["seed"] = {"restartOnChange": []}
+                self.write({})
+                ran = self.tables()
+                if (ran["fixture"], ran["flavour"]) == (self.read("fixture.txt"), self.settings["flavour"]):
+                    continue
+            if job:
+                self.run("service", "start", job)
+
     def follow(self, error):
         """Run the commands of an error, and return the flags with which it says to test again."""
         advice = re.search(r"help: (.*?)test again", error)[1]
         commands = re.findall(r"`\S*praxis-forge ([^`]+)`", advice)
-        needs_reset = "--accept-migrations" in error
+        needs_reset = RESET in error
         is_whole = needs_reset and self.dice.random() < 0.3
         if is_whole:
             commands = ["down -v --timeout=0", "up --wait"] if self.lab is Lab.OWN else ["down --timeout=0"]
@@ -274,8 +304,16 @@ class Developer:
             commands.insert(0, re.search(r"service db, which `\S*praxis-forge ([^`]+)`", error)[1])
             if not self.settings["has_job"]:  # only the developer knows that the server migrates
                 commands.append("service restart web")
+        if not needs_reset:
+            self.decide_on_jobs(advice)
+        before = needs_reset or self.tables()
         for command in commands:
             self.run(*shlex.split(command))
+        if not needs_reset:
+            after = self.tables()
+            assert (after["seeds"], after["carts"]) == (before["seeds"], before["carts"]), (
+                "the seed ran unasked"
+            )
         if needs_reset and self.lab is Lab.OWN:
             self.rows = []
         return ("--accept-migrations",) if needs_reset and not is_whole else ()

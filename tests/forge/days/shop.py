@@ -1,4 +1,7 @@
-"""One small project in four forms. It has a server, a store, a migration and a seed, and a test of all four."""
+"""One small project in four forms. It has a server, a store, three jobs, and a test of them all.
+
+The jobs migrate, build assets from a file that no command names, and seed, which empties a table.
+"""
 
 import json
 import sys
@@ -51,7 +54,11 @@ db(schema={name: open(name).read() for name in glob.glob(open("app/series.txt").
 SEED = """
 import os, sys
 from client import db
-db(fixture=open(sys.argv[1]).read(), flavour=os.environ["FLAVOUR"], seeds=db()["seeds"] + 1)
+db(fixture=open(sys.argv[1]).read(), flavour=os.environ["FLAVOUR"], seeds=db()["seeds"] + 1, carts=[])
+"""
+ASSETS = """
+from client import db
+db(assets=open("ui/site.css").read())
 """
 CHECK = """
 import json, os, runpy, sys
@@ -76,6 +83,8 @@ FIRST_FILES = {
     "app/web.py": WEB,
     "app/migrate.py": MIGRATE,
     "app/seed.py": SEED,
+    "app/assets.py": ASSETS,
+    "ui/site.css": "0",
     "app/prices.py": "PRICE = 0",
     "app/settings.ini": "0",
     "fixture.txt": "0",
@@ -103,6 +112,7 @@ SERIES = (
 )
 PROGRAMS = {
     "db": "store/db.py",
+    "assets": "app/assets.py",
     "release": "app/migrate.py",
     "seed": "app/seed.py fixture.txt",
     "web": "app/web.py -c app/settings.ini",
@@ -125,12 +135,14 @@ def definition(form, lab, greeting, flavour, pasted, ignored, has_job):
     programs, order = dict(PROGRAMS), _ORDER
     services = {
         "db": {"healthCheck": _tcp(7000)},
+        "assets": {},
         "release": {},
         "seed": {},
         "web": {"healthCheck": _tcp(8000), "ports": ["127.0.0.1::8000"]},
     }
     env = {
         "db": {"DATA": "/data"},
+        "assets": {},
         "release": {},
         "seed": {"FLAVOUR": flavour},
         "web": {"GREETING": greeting},
@@ -138,7 +150,7 @@ def definition(form, lab, greeting, flavour, pasted, ignored, has_job):
     if not has_job:
         del services["release"], programs["release"]
         programs["web"] += " --with-schema"
-        order = (("seed", "db", "healthy"), _ORDER[-1])
+        order = (_ORDER[0], ("seed", "assets", "completed"), _ORDER[-1])
     if form in (Form.COMPOSE_MOUNT, Form.COMPOSE_BUILD):
         files = _compose(form, env, programs, order)
         document = HEAD | {"include": ["compose.yaml"], "spec": {}}
@@ -148,7 +160,7 @@ def definition(form, lab, greeting, flavour, pasted, ignored, has_job):
         for name, needed, condition in order:
             services[name]["dependsOn"] = [{"name": needed, "condition": condition}]
         for name, fields in services.items():
-            fields |= {"env": env[name], "job": name in ("release", "seed")}
+            fields |= {"env": env[name], "job": name in ("assets", "release", "seed")}
             if form is Form.FORGE_YAML:
                 fields["command"] = lines[name].removeprefix("exec ")
         document = HEAD | {"metadata": {"name": lab}, "spec": {"volumes": [{"name": "data"}]}}
@@ -164,7 +176,12 @@ def definition(form, lab, greeting, flavour, pasted, ignored, has_job):
     return files | {"forge.yaml": json.dumps(document)}
 
 
-_ORDER = (("release", "db", "healthy"), ("seed", "release", "completed"), ("web", "seed", "completed"))
+_ORDER = (
+    ("assets", "db", "healthy"),
+    ("release", "assets", "completed"),
+    ("seed", "release", "completed"),
+    ("web", "seed", "completed"),
+)
 
 
 def _compose(form, env, programs, order):

@@ -101,7 +101,7 @@ def test_a_job_whose_mounted_files_have_changed_is_named_until_it_runs_again(lab
     assert "migrate" not in lab("run", "--rm", "tests").stderr
     write_files(lab.folder, {"migrations/2.sql": ""})
     for line in ("run --rm tests", "test --ignore-edits --service tests", "up tests"):
-        assert "have changed: 2.sql; to run it, use `" in lab(*line.split()).stderr
+        assert "have changed: 2.sql; list those that it must run for" in lab(*line.split()).stderr
     assert "FG0945" in lab("test", "--", "true", check=6).stderr
     assert "migrate" not in lab("up", "web").stderr
     lab("service", "start", "migrate")
