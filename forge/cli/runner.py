@@ -53,7 +53,7 @@ def run_plan(
         finally:
             progress.close()
     if ended is None:
-        console.result((console.hint(if_nothing),), {"plan": None})
+        console.result(() if console.is_quiet else (console.hint(if_nothing),), {"plan": None})
         return
     plan, outcome = ended
     if detail is Detail.BEFORE_COMMAND and outcome.is_complete:
@@ -90,7 +90,7 @@ def _print_plan(plan: Plan, console: Console, detail: Detail) -> None:
         return
     if detail is Detail.VERBOSE:
         lines = plan_lines(plan, console.out)
-    elif detail is Detail.BRIEF and plan.is_empty:
+    elif detail is Detail.BRIEF and plan.is_empty and not console.is_quiet:
         lines = ("Nothing to do.",)
     elif console.is_quiet or detail is Detail.BRIEF:
         lines = loss_lines(plan, console.out)

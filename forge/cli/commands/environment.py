@@ -258,6 +258,7 @@ def down(
     ] = False,
     _always: Annotated[bool, always_so("--remove-orphans")] = False,
     verbose: Annotated[bool, Option("--verbose", help="Also show the plan, progress and timings.")] = False,
+    quiet: Quiet = False,
 ) -> None:
     """Remove the lab, but keep its named volumes.
 
@@ -279,6 +280,8 @@ def down(
     """
     if take_over and not volumes:
         raise typer.BadParameter("--take-over needs --volumes")
+    if quiet and verbose:
+        raise typer.BadParameter("--quiet cannot be combined with --verbose")
     from forge.app import down as use_case
     from forge.app.retention import Retention
     from forge.cli.progress import Detail
@@ -286,6 +289,7 @@ def down(
 
     retention = Retention(deletes_declared=volumes, takes_over=take_over, ends_tests=for_tests)
     with session(flags) as (lab, console):
+        console.is_quiet = quiet and not flags.dry_run
         nothing = f"The lab is not up: there is no state in {lab.state_dir}. See `praxis-forge ls`."
         if volumes:
             nothing = "The lab is not up, and no `down` has recorded a kept volume here. Nothing was deleted."

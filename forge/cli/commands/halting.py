@@ -5,7 +5,7 @@ import os
 import typer
 
 from forge.cli.commands.service import Services, start_services
-from forge.cli.options import LAB, PARALLEL, TIMEOUT_S, GlobalFlags, Parallel, Timeout, global_flags
+from forge.cli.options import LAB, PARALLEL, TIMEOUT_S, GlobalFlags, Parallel, Quiet, Timeout, global_flags
 from forge.cli.session import session
 from forge.notes import WarningNote
 
@@ -14,7 +14,7 @@ app = typer.Typer()
 
 @app.command()
 @global_flags(*LAB, "output", "lock_timeout")
-def stop(flags: GlobalFlags, *, names: Services = None) -> None:
+def stop(flags: GlobalFlags, *, names: Services = None, quiet: Quiet = False) -> None:
     """Stop the lab or some services, and keep their data.
 
     Clusters with `driver: existing` keep running. Works without a valid forge.yaml.
@@ -23,24 +23,28 @@ def stop(flags: GlobalFlags, *, names: Services = None) -> None:
     from forge.cli.signals import cancel_on_signal
 
     if names:
-        _stop_services(flags, names)
+        _stop_services(flags, names, quiet=quiet)
         return
     with session(flags) as (lab, console), cancel_on_signal(console.note_from_signal) as cancel:
+        console.is_quiet = quiet
         stopped = list(map(str, stopping.stop(lab, console.note, cancel)))
         hint = console.hint("The lab is stopped; `praxis-forge start` resumes it.")
-        console.result([*(f"stopped {key}" for key in stopped), hint], {"stopped": stopped})
+        lines = [*(f"stopped {key}" for key in stopped), hint]
+        console.result(() if quiet else lines, {"stopped": stopped})
 
 
-def _stop_services(flags: GlobalFlags, names: list[str]) -> None:
+def _stop_services(flags: GlobalFlags, names: list[str], *, quiet: bool) -> None:
     from forge.app import services
     from forge.app.run_options import RunListener
 
     with session(flags) as (lab, console):
+        console.is_quiet = quiet
         existing = services.existing(lab, names)
         listener = RunListener(console.note, lambda _: None, lambda _: None)
         stopped = services.stop(lab, existing, listener) if existing else ()
         keys = [f"service/{name}" for name in stopped]
-        console.result([f"stopped {key}" for key in keys] or ["nothing was running"], {"stopped": keys})
+        lines = [f"stopped {key}" for key in keys] or ["nothing was running"]
+        console.result(() if quiet else lines, {"stopped": keys})
 
 
 @app.command()
