@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from dataclasses import field
 
 from forge.frozen import Frozen
 
@@ -10,10 +11,16 @@ _HEAD_END = re.compile(rb"\n\r?\n")
 
 
 class ProbeResult(Frozen):
-    """The outcome of one health probe, with a detail such as `connection refused` or `HTTP 503`."""
+    """The outcome of one health probe, with a detail such as `connection refused` or `HTTP 503`.
+
+    A failure that *is_delayed* may be due to Forge holding the service's connections, and uses up no retry.
+    The *output* of a failed command may hold secrets, so it must be masked like a log.
+    """
 
     ok: bool
     detail: str = ""
+    is_delayed: bool = False
+    output: str = field(default="", repr=False, compare=False)
 
 
 def http_request(address: str, port: int, path: str, headers: Mapping[str, str] = {}) -> str:

@@ -39,6 +39,7 @@ VALKEY = "9.1"
 CADDY = "2.11"
 PATRONI = "4.1.0"
 RABBITMQ = "4"
+MYSQL = "9"
 PIKA = "1.3.2"
 PODMAN_COMPOSE = "1.6.0"
 PODMAN = "5.8.2"
@@ -194,6 +195,11 @@ def patroni() -> Path:
 def rabbitmq() -> Path:
     """The prefix of RabbitMQ and its Erlang. Raises CannotFetch."""
     return _from_conda(_caches() / f"rabbitmq-{RABBITMQ}", f"rabbitmq-server={RABBITMQ}")
+
+
+def mysql() -> Path:
+    """Return the folder with MySQL's server and clients. Raises CannotFetch."""
+    return _from_conda(_caches() / "mysql" / MYSQL, f"mysql-server={MYSQL}", f"mysql-client={MYSQL}") / "bin"
 
 
 def pika() -> Path:
@@ -411,6 +417,7 @@ def main() -> int:
             sys.stdout.write(f"nats: {nats_server()}\n")
             sys.stdout.write(f"patroni: {unsupported() or patroni()}\n")
             sys.stdout.write(f"rabbitmq: {unsupported() or rabbitmq()}\n")
+            sys.stdout.write(f"mysql: {unsupported() or mysql()}\n")
             sys.stdout.write(f"pika: {pika()}\n")
             sys.stdout.write(f"podman-compose: {podman_compose()}\n")
             sys.stdout.write(f"caddy: {unsupported() or caddy()}\n")

@@ -140,7 +140,7 @@ class ServiceTarget:
         return Program([state], reloaded_at=self.reloaded_at)
 
     def failure(self, verdict: Verdict) -> Unhealthy:
-        lines = self._last_lines()
+        lines = (*self._last_lines(), *self._check_output())
         hint = f"read its full log with: praxis-forge service logs {self.owner.name}"
         if self._check is not None and self.failures >= self._check.retries:
             hint = f"if it is still starting, give its health check a `startPeriod`, such as 1m; {hint}"
@@ -162,7 +162,7 @@ class ServiceTarget:
         if self._result.ok:
             self._passed.add(self.owner)
         is_starting = time.monotonic() - self._begun < self._check.start_period_s
-        if self._result.ok or is_starting:
+        if self._result.ok or self._result.is_delayed or is_starting:
             self.failures = 0
         elif self._is_counted:
             self.failures += 1
@@ -224,6 +224,12 @@ class ServiceTarget:
             probe = partial(self._host.probe, live, self._resource, check)
             self._probing = in_background(probe, f"probe {live.key}")
         return Probe.PENDING, detail
+
+    def _check_output(self) -> tuple[str, ...]:
+        """Return the last line that a failed health command printed, below a heading. It is not masked."""
+        if self._result is None or self._result.ok or not self._result.output.strip():
+            return ()
+        return ("its health check printed:", *last_lines(self._result.output.strip().splitlines(), 1))
 
     def _last_lines(self) -> tuple[str, ...]:
         if self._live is None:

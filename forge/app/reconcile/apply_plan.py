@@ -28,6 +28,7 @@ from forge.app.reconcile.field_recorder import FieldRecorder
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.reconcile.masking import RunMasking
 from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.reconcile.service_starts import ServiceStarts
 from forge.app.restarts.code_recorder import CodeRecorder
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError
@@ -104,7 +105,6 @@ def apply_plan(  # noqa: PLR0913 - independent options
     journal.hide_captures(desired_state.resources, masking.holds_secret)
     hashes = _add_secret_inputs(journal, prepared)
     _repair_records(journal, prepared)
-    _record_missing_fields(journal, desired_state.resources)
     kubeconfigs = _prepare_clusters(prepared, adapters, journal.state.owner, note)
     late = LateValues(prepared, journal, adapters)
     links = LinkSync(journal, adapters)
@@ -147,8 +147,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
         stay_up_s=stay_up_s,
     )
     executor.begin(plan.actions, service_dependencies(lab, journal.state, prepared.observed))
-    for desired in desired_state.resources.values():
-        journal.update_dependencies(desired)
+    _record_dependencies(journal, desired_state.resources)
     prepared.restarts.begin(plan.actions, cancel)
     awaiting.note_ready_operands()
 
@@ -165,11 +164,14 @@ def apply_plan(  # noqa: PLR0913 - independent options
         before_start,
         kubeconfigs.refresh,
     )
-    work = masking.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
-    with closing(awaiting.jobs), closing(code):
-        outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
+    starts = ServiceStarts(prepared, journal.state.owner)
+    work = starts.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
+    with closing(awaiting.jobs), closing(code), closing(starts):
+        outcome = apply(
+            starts.schedule(), desired_state.resources, masking.around(work), parallel=parallel, cancel=cancel
+        )
     kubeconfigs.refresh(resets_current=not prepared.partial)
-    outcome = awaiting.services.conclude(events.without_tasks(outcome), note)
+    outcome = awaiting.conclude(outcome, starts.stores, note)
     kept_volumes.advise_on_failed_jobs(prepared, outcome, journal.state.owner)
     kept_volumes.record_use(prepared, journal.state)
     _clear_restored_faults(journal, prepared, outcome)
@@ -351,6 +353,12 @@ def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
     for key in tuple(journal.state.resources):
         if key not in wanted and key not in prepared.observed and not prepared.partial:
             journal.remove_record(key)
+    _record_missing_fields(journal, wanted)
+
+
+def _record_dependencies(journal: Journal, desired: Mapping[Key, Desired]) -> None:
+    for one in desired.values():
+        journal.update_dependencies(one)
 
 
 def _record_missing_fields(journal: Journal, desired: Mapping[Key, Desired]) -> None:

@@ -26,8 +26,8 @@ from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.progress import Progress
 from forge.plan.objects import ObjectRef
 from forge.plan.readiness.patience import SHORT_PATIENCE_S, Decision, Expectation
-from forge.plan.readiness.states import Cause, are_judged
-from forge.plan.reports.run import ActionEventType
+from forge.plan.readiness.states import Cause, are_judged, judge
+from forge.plan.reports.run import ActionEventType, RunOutcome
 from forge.plan.resources import ForwardResource
 from forge.plan.schedule import Task
 from forge.plan.step_traits import awaits_readiness, has_passed, runs_a_command
@@ -203,6 +203,34 @@ class RunWaits:
         self.remarks += self._unprovided(keys)
         if not self._prepared.partial:
             self._note_lasting_states()
+
+    def conclude(
+        self, outcome: RunOutcome, stores: Collection[Key], note: Callable[[str], None]
+    ) -> RunOutcome:
+        """Turn the scheduler's outcome into the run's. *stores* are those that the run was to start."""
+        return self.services.conclude(
+            self._with_stores_first(self._events.without_tasks(outcome), stores), note
+        )
+
+    def _with_stores_first(self, outcome: RunOutcome, stores: Collection[Key]) -> RunOutcome:
+        """Put the failures of *stores* before those of other services, which may only be their clients.
+
+        A client's failure may have ended the run before anything had looked at the store again.
+        """
+        if outcome.cancelled or not any(
+            key.kind == "service" and key not in stores for key in outcome.failed
+        ):
+            return outcome
+        failed = {key: outcome.failed[key] for key in stores if key in outcome.failed}
+        for key in (key for key in stores if key in outcome.done):
+            target = self.services.target(key, Condition.STARTED)
+            with suppress(OperationFailed):
+                verdict = judge(target.observe())
+                if verdict.is_down:
+                    failed[key] = target.failure(verdict)
+                    self._events.fail(key, failed[key])
+        done = tuple(key for key in outcome.done if key not in failed)
+        return replace(outcome, done=done, failed={**failed, **outcome.failed})
 
     def _unprovided(self, keys: Collection[Key]) -> Iterator[str]:
         awaited = [key for key in keys if awaits_readiness(self._desired[key])]

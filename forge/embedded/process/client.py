@@ -12,8 +12,8 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -81,6 +81,16 @@ class SupervisorClient:
         """
         return bool(self._change({"op": "reserve", "name": subnet}, scope))
 
+    def expect(self, services: Mapping[str, Mapping[str, object]], scope: str) -> None:
+        """Name the services that this command will start, each with the first fields of a `Guarded`."""
+        with _unless_unknown():
+            self._change({"op": "expect", "name": "*", "services": services}, scope)
+
+    def abandon(self, names: Sequence[str]) -> None:
+        """Say that this command will not start these expected services, unless it has done so already."""
+        with _unless_unknown():
+            self._request({"op": "abandon", "name": "*", "names": names})
+
     def start_again(self, name: str, scope: str) -> None:
         """Start a stopped process with the command and environment of its last run.
 
@@ -113,16 +123,18 @@ class SupervisorClient:
         raw = self._request({"op": "command", "name": name, "argv": argv})
         return None if raw is None else dict(raw["ok"])
 
-    def probe(self, name: str, argv: list[str], timeout_s: float) -> int | None:
-        """Run a health check command in a process's environment and return its exit code.
+    def probe(self, name: str, argv: list[str], timeout_s: float) -> tuple[int | None, str]:
+        """Run a health check command in a process's environment, and return its exit code and output.
 
-        Returns None on a timeout. Raises OperationFailed if no supervisor is running.
+        The code is None on a timeout. Raises OperationFailed if no supervisor is running.
         """
-        raw = self._request({"op": "probe", "name": name, "argv": argv, "timeout_s": timeout_s}, timeout_s)
+        request = {"op": "probe", "name": name, "argv": argv, "timeout_s": timeout_s, "with_output": True}
+        raw = self._request(request, timeout_s)
         if raw is None:
             raise _unreachable("it is not running")
-        code: int | None = raw["ok"]
-        return code
+        if not isinstance(raw["ok"], dict):  # an earlier release started the supervisor
+            return raw["ok"], ""
+        return raw["ok"]["code"], raw["ok"]["output"]
 
     def links(self, *, reload: bool = False) -> dict[str, Any] | None:
         """Return the daemon's report on the network delays, loss and cuts between services.
@@ -273,6 +285,16 @@ class SupervisorClient:
         if done.returncode:
             lines = tuple(done.stderr.decode("utf-8", "replace").splitlines()[-20:])
             raise _unreachable(lines[-1] if lines else f"it exited with {done.returncode}", lines)
+
+
+@contextmanager
+def _unless_unknown() -> Iterator[None]:
+    """Ignore that a supervisor which an earlier release started does not know a request."""
+    try:
+        yield
+    except OperationFailed as error:
+        if error.code != "FG0506":
+            raise
 
 
 def _try_lock(lock: int) -> bool:

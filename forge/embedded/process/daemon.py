@@ -19,8 +19,10 @@ from typing import Any
 
 from forge.embedded.process import exec_server, wire
 from forge.embedded.process.faults.switch import Switch
+from forge.embedded.process.guard import WAIT_S, Guarded
 from forge.embedded.process.hosts import Host, Names, service_names
 from forge.embedded.process.kernel import orphans
+from forge.embedded.process.lifecycle.execute import MAX_OUTPUT
 from forge.embedded.process.network.lab_network import Network, Role
 from forge.embedded.process.network.reservation import Reservation
 from forge.embedded.process.spec import ProcessSpec, ProcessStatus, to_json
@@ -43,7 +45,7 @@ class SupervisorDaemon:
     def __init__(self, files: wire.SupervisorPaths, scope: str) -> None:
         self._files = files
         self._switch = Switch(files.links)
-        self._network = Network(self._service_names, self._switch)
+        self._network = Network(self._service_names, self._switch, log=self._note)
         self._supervisor = Supervisor(files.services, scope, self._network)
         self._locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._shutdown = asyncio.Event()
@@ -74,6 +76,9 @@ class SupervisorDaemon:
 
     def _service_names(self, _asker: Host) -> Names:
         return service_names(self._supervisor.statuses())
+
+    def _note(self, name: str, text: str) -> None:
+        self._supervisor.note(name, text)
 
     def _has_folder(self) -> bool:
         """Return whether the daemon's directory is still at its path, and was not deleted or replaced.
@@ -137,10 +142,15 @@ class SupervisorDaemon:
                 return command | {"filtered": self._network.takes_commands(request["name"])}
             case "probe":
                 ended = await self._supervisor.execute(request["name"], request["argv"], request["timeout_s"])
-                return ended.code
+                if not request.get("with_output"):
+                    return ended.code
+                output = ended.stderr or ended.stdout
+                # Output that was cut may end in a part of a secret, which masking would not recognise.
+                text = output.decode(errors="replace") if len(output) < MAX_OUTPUT else ""
+                return {"code": ended.code, "output": text}
             case "exec":
                 return await self._exec(request, client)
-            case "host_survey" | "links" | "calls" | "export" | "bindings":
+            case "host_survey" | "links" | "calls" | "export" | "bindings" | "abandon":
                 return self._dispatch_network(request)
             case "end":
                 return self._end()
@@ -163,6 +173,10 @@ class SupervisorDaemon:
                 return self._switch.host_survey(request["name"], is_cut=request["is_cut"])
             case "links":
                 return self._links(reload=request["reload"])
+            case "abandon":
+                for name in request["names"]:
+                    self._network.guard.abandon(name)
+                return None
             case "calls":
                 return self._calls()
             case "export":
@@ -204,10 +218,16 @@ class SupervisorDaemon:
                 return to_json(supervisor.start(request["name"], ProcessSpec.parse(request["spec"])))
             case "reserve":
                 return self._reservation.take(request["name"])
+            case "expect":
+                deadline = asyncio.get_running_loop().time() + WAIT_S
+                services = request["services"]
+                expected = {name: Guarded(**services[name], deadline=deadline) for name in services}
+                return self._network.guard.expect(expected)
             case "start-again":
                 return to_json(supervisor.start(request["name"]))
             case "stop":
-                return await supervisor.stop(request["name"], request["grace_s"])
+                await supervisor.stop(request["name"], request["grace_s"])
+                return self._network.guard.on_stop(request["name"])
             case "remove":
                 if (status := supervisor.status(request["name"])) and status.id == request["id"]:
                     await supervisor.remove(request["name"], request["grace_s"])

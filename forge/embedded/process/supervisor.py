@@ -61,6 +61,11 @@ class Supervisor:
         status = self.status(name)
         return None if status is None else self._folder / status.id
 
+    def note(self, name: str, text: str) -> None:
+        """Add a line to the log of the process *name*, unless it was removed."""
+        if name in self._live:
+            self._live[name].note(text)
+
     def preload(self, spec: ProcessSpec) -> asyncio.Future[None] | None:
         """Connect to the fork server that can start *spec*, if any, for the next `create` or `start` to use.
 

@@ -61,7 +61,7 @@ def run_interactive(command: ServiceCommand, *, tty: bool) -> int:
         ) from error
 
 
-def probe_result(code: int | None, timeout_s: float) -> ProbeResult:
+def probe_result(code: int | None, timeout_s: float, output: str = "") -> ProbeResult:
     if code is None:
         return ProbeResult(ok=False, detail=f"did not exit within {timeout_s:g} s")
-    return ProbeResult(ok=code == 0, detail=f"exit code {code if code >= 0 else 128 - code}")
+    return ProbeResult(ok=code == 0, detail=f"exit code {code if code >= 0 else 128 - code}", output=output)

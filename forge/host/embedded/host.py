@@ -18,7 +18,7 @@ import socket
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from threading import Event
 from typing import Any
@@ -52,6 +52,7 @@ from forge.plan.interfaces.host import (
     ServiceCommand,
 )
 from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.network.expected import ExpectedService
 from forge.plan.network.listeners import Listener
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ProbeType, ServiceResource
 from forge.plan.services.one_offs import KIND as ONE_OFF
@@ -348,6 +349,12 @@ class EmbeddedHost:
     def export_addresses(self, service: Key, addresses: Sequence[tuple[str, int]]) -> None:
         self._client.export(service.name, addresses)
 
+    def expect_services(self, services: Mapping[str, ExpectedService], owner: Owner) -> None:
+        self._client.expect({name: asdict(one) for name, one in services.items()}, owner.environment_id)
+
+    def abandon_services(self, names: Sequence[str]) -> None:
+        self._client.abandon(names)
+
     def offer_ports(self, service: Key) -> None:
         self._client.bindings(service.name, offers_ports=True)
 
@@ -361,6 +368,13 @@ class EmbeddedHost:
         return check
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
+        result = self._probe(observed, wanted, check)
+        report = None if result.ok else self._client.bindings(observed.key.name)
+        if report and (store := report.get("waits_for")):
+            return ProbeResult(ok=False, detail=f"it waits for {store} to bind a port", is_delayed=True)
+        return result
+
+    def _probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
         match check.type:
             case ProbeType.TCP | ProbeType.HTTP:
                 return self._port_probe(observed, wanted, check)
@@ -394,8 +408,8 @@ class EmbeddedHost:
         return conflicts.reject_foreign_answer(result, observed, address, port)
 
     def _exec_probe(self, observed: Observed, check: HealthCheck) -> ProbeResult:
-        code = self._client.probe(observed.key.name, list(check.command), check.timeout_s)
-        return commands.probe_result(code, check.timeout_s)
+        code, output = self._client.probe(observed.key.name, list(check.command), check.timeout_s)
+        return commands.probe_result(code, check.timeout_s, output)
 
     def logs(
         self,

@@ -41,8 +41,8 @@ class Calls(Protocol):
 
     def remove_network(self, network: str, timeout_s: float) -> None: ...
 
-    def exit_code_of(self, container: str, argv: Sequence[str], timeout_s: float) -> int | None:
-        """Run a command in a container, and discard its output. Return None if it has not ended in time.
+    def run_check(self, container: str, argv: Sequence[str], timeout_s: float) -> CommandOutput:
+        """Run a command in a container. The code is None if it has not ended in time.
 
         The code is not 0 if the container does not run, or lacks the program.
         """
@@ -93,8 +93,8 @@ class ClientCalls:
     def remove_network(self, network: str, timeout_s: float) -> None:
         self._output(timeout_s, "network", "rm", network)
 
-    def exit_code_of(self, container: str, argv: Sequence[str], timeout_s: float) -> int | None:
-        return self._run_in(container, argv, timeout_s).code
+    def run_check(self, container: str, argv: Sequence[str], timeout_s: float) -> CommandOutput:
+        return self._run_in(container, argv, timeout_s)
 
     def _output(self, timeout_s: float, *args: str) -> str:
         return checked(self._run(args, timeout_s))

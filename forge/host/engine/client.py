@@ -13,6 +13,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from forge.errors import ToolMissing
+from forge.host.command import CommandOutput
 from forge.host.engine import clock, errors
 from forge.host.engine.calls import Filters, ObjectKind
 from forge.host.engine.connection import TIMEOUT_S, Connection
@@ -89,10 +90,10 @@ class Engine(Connection):
         """List the paths that a container has added or changed in its own layer. Raises EngineError."""
         return self._outlasting_restart(partial(self._calls.changed_paths, container, TIMEOUT_S), TIMEOUT_S)
 
-    def exit_code_of(self, container: str, argv: Sequence[str], timeout_s: float) -> int | None:
-        """Run a health check's command in a container, and return its exit code, or None after a timeout."""
+    def run_check(self, container: str, argv: Sequence[str], timeout_s: float) -> CommandOutput:
+        """Run a health check's command in a container. The code is None after a timeout."""
         try:
-            return self._calls.exit_code_of(container, argv, timeout_s)
+            return self._calls.run_check(container, argv, timeout_s)
         except EngineError as error:
             raise self.classify(error) from None
 

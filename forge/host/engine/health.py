@@ -91,10 +91,10 @@ def probe(
         if check.type is ProbeType.IMAGE:
             return ProbeResult(ok=False, detail="the image has no HEALTHCHECK")
         if check.type is ProbeType.EXEC:
-            code = engine.exit_code_of(observed.id, check.command, check.timeout_s + _CLIENT_START_S)
-            if code is None:
+            ended = engine.run_check(observed.id, check.command, check.timeout_s + _CLIENT_START_S)
+            if ended.code is None:
                 return probes.timeout_result(check.timeout_s)
-            return ProbeResult(ok=code == 0, detail=f"exit code {code}")
+            return ProbeResult(ok=ended.code == 0, detail=f"exit code {ended.code}", output=ended.text)
         container = known or engine.container(observed.id)
         if container is None or not container.is_up:
             return ProbeResult(ok=False, detail="the container is not running")

@@ -275,6 +275,12 @@ class ContainerHost:
     def export_addresses(self, service: Key, addresses: Sequence[tuple[str, int]]) -> None:
         """Do nothing, because `tc` delays any connection to a container."""
 
+    def expect_services(self, services: Mapping[str, object], owner: Owner) -> None:
+        """Do nothing, because a container's localhost never leads to another program."""
+
+    def abandon_services(self, names: Sequence[str]) -> None:
+        """Do nothing, as in `expect_services`."""
+
     def offer_ports(self, service: Key) -> None:
         """Do nothing, because only a container's published ports can be reached on localhost."""
 

@@ -6,6 +6,7 @@ restarts. Failures are worded as the docker command words them, so that `errors.
 
 import json
 import socket
+import struct
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
@@ -15,6 +16,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from forge import ctrl_c
+from forge.host.command import CommandOutput
 from forge.host.engine import errors
 from forge.host.engine.calls import Filters, ObjectKind
 from forge.host.engine.errors import EngineError
@@ -22,6 +24,8 @@ from forge.host.engine.errors import EngineError
 _DELETED = 2
 """The `Kind` of a change that has deleted a path."""
 _EXIT_POLL_S = 0.005
+_MAX_OUTPUT = 64 * 1024
+_FRAME = struct.Struct(">B3xI")  # the stream, 1 or 2, and the length of the data that follows
 
 
 class SocketCalls:
@@ -75,29 +79,31 @@ class SocketCalls:
     def remove_network(self, network: str, timeout_s: float) -> None:
         self._call("DELETE", f"/networks/{quote(network)}", timeout_s)
 
-    def exit_code_of(self, container: str, argv: Sequence[str], timeout_s: float) -> int | None:
+    def run_check(self, container: str, argv: Sequence[str], timeout_s: float) -> CommandOutput:
         deadline = time.monotonic() + timeout_s
         settings = {"Cmd": list(argv), "AttachStdout": True, "AttachStderr": True}
+        received = bytearray()
         try:
             run = self._call("POST", f"/containers/{container}/exec", timeout_s, settings)["Id"]
             with self._request("POST", f"/exec/{run}/start", _left_until(deadline), {}) as (
                 output,
                 connection,
             ):
-                while output.read1():
+                while chunk := output.read1():
+                    received += chunk[: _MAX_OUTPUT - len(received)]
                     connection.settimeout(_left_until(deadline))
             # The output ends early if the command closes it, or if Docker shuts down.
             while (ended := self._call("GET", f"/exec/{run}/json", _left_until(deadline)))[
                 "ExitCode"
             ] is None:
                 time.sleep(_EXIT_POLL_S)
-            return int(ended["ExitCode"])
+            return CommandOutput(int(ended["ExitCode"]), *_split_streams(bytes(received)))
         except TimeoutError:
-            return None
+            return CommandOutput(None, "", "")
         except EngineError as error:
             if error.unreachable or error.connection_lost:
                 raise
-            return 1
+            return CommandOutput(1, "", "")
 
     def _call(self, method: str, path: str, timeout_s: float, body: Mapping[str, Any] | None = None) -> Any:
         with self._request(method, path, timeout_s, body) as (response, _):
@@ -168,6 +174,20 @@ def _require_success(response: HTTPResponse) -> None:
     with suppress(ValueError, LookupError, TypeError):  # a proxy's error is plain text
         message = json.loads(message)["message"]
     raise EngineError(f"Error response from daemon: {message}")
+
+
+def _split_streams(frames: bytes) -> tuple[str, str]:
+    """Return a command's stdout and stderr. Both are "" if they were cut, perhaps within a secret."""
+    out, err = b"", b""
+    at = 0
+    while at + _FRAME.size <= len(frames) < _MAX_OUTPUT:
+        stream, size = _FRAME.unpack_from(frames, at)
+        at += _FRAME.size + size
+        if stream == 1:
+            out += frames[at - size : at]
+        else:
+            err += frames[at - size : at]
+    return out.decode(errors="replace"), err.decode(errors="replace")
 
 
 def _left_until(deadline: float) -> float:

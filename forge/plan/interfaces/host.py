@@ -8,6 +8,7 @@ from forge.errors import ForgeError
 from forge.frozen import Frozen
 from forge.plan.interfaces.disks import Disks
 from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.network.expected import ExpectedService
 from forge.plan.network.listeners import Listener
 from forge.plan.resources import (
     HealthCheck,
@@ -287,6 +288,14 @@ class Host(Protocol):
 
     def export_addresses(self, service: Key, addresses: Sequence[tuple[str, int]]) -> None:
         """Prepare a service's addresses for clients on this machine, so that a later delay can reach them."""
+        ...
+
+    def expect_services(self, services: Mapping[str, ExpectedService], owner: Owner) -> None:
+        """Note the services that a command will start, so that no client reaches another program instead."""
+        ...
+
+    def abandon_services(self, names: Sequence[str]) -> None:
+        """Note that the command will not start these expected services, unless it has done so already."""
         ...
 
     def offer_ports(self, service: Key) -> None:

@@ -267,6 +267,12 @@ class FakeHost:
     def export_addresses(self, service, addresses):
         pass
 
+    def expect_services(self, services, owner):
+        pass
+
+    def abandon_services(self, names):
+        pass
+
     def offer_ports(self, service):
         pass
 

@@ -10,7 +10,7 @@ import re
 import socket
 import struct
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Any
 
@@ -131,8 +131,8 @@ class SocketCall:
             os.close(descriptor)
             raise
 
-    def is_interrupted(self) -> bool:
-        """Whether the thread that made the intercepted call has stopped waiting, or has a pending signal."""
+    def is_interrupted(self, signals: Collection[int] = range(1, 65)) -> bool:
+        """Whether the thread that made the call has stopped waiting, or has one of *signals* pending."""
         try:
             self._require_waiting()
         except OSError:
@@ -142,7 +142,16 @@ class SocketCall:
         if not masks:
             return True
         of_thread, of_process, blocked = (int(mask, 16) for mask in masks)
-        return bool((of_thread | of_process) & ~blocked)
+        pending = (of_thread | of_process) & ~blocked
+        return any(pending >> (number - 1) & 1 for number in signals)
+
+    def own_listener(self) -> int:
+        """Give the call a copy of the listener's descriptor, which the caller must close. Raises OSError.
+
+        The original is closed when its last process exits, and its number may then be reused.
+        """
+        self._listener = os.dup(self._listener)
+        return self._listener
 
     def proceed(self) -> None:
         """Let the kernel execute the intercepted system call unchanged."""

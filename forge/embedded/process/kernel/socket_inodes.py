@@ -84,6 +84,12 @@ def wildcard_listeners(address: Address) -> set[int]:
     return {inode for inode, (host, port) in listeners.items() if host in _WILDCARDS and port == address[1]}
 
 
+def listeners_for(address: Address) -> set[int]:
+    """Return the inodes of the TCP sockets that take the connections to *address*."""
+    exact = {inode for inode, bound in listening_addresses().items() if bound == address}
+    return exact or wildcard_listeners(address)
+
+
 def has_listener(address: Address) -> bool:
     """Whether a TCP socket on this machine listens on *address*, or on its port at 0.0.0.0 or ::."""
     wanted = {address, (_ANY, address[1]), ("::", address[1])}

@@ -196,8 +196,12 @@ class SupervisedProcess:
         if not how and self._group_stop is not None and self._group_stop.made_last_call:
             how = "had child processes that Forge signalled only just before SIGKILL"
         if how:
-            self._log.write(self.status.run, logs.STDERR, f"[{self.spec.name} {how}]\n".encode(), time.time())
+            self.note(f"{self.spec.name} {how}")
         return how
+
+    def note(self, text: str) -> None:
+        """Add a line of the supervisor's own to the process's log."""
+        self._log.write(self.status.run, logs.STDERR, f"[{text}]\n".encode(), time.time())
 
     def _ask_to_end(self, child: spawn.Child, grace_s: float) -> None:
         conduct = Conduct.of(self.spec.labels)
@@ -280,7 +284,7 @@ class SupervisedProcess:
         code = child.collect()
         orphans.kill(self._marker)
         if self._network is not None:
-            self._network.detach(self.spec.name)
+            self._network.detach(self.spec.name, has_completed=code == 0 and not self._stopping)
         self._child = None
         self._ended.set()
         self._cancel_timer()
@@ -331,7 +335,7 @@ class SupervisedProcess:
             self._spawn()
         except OperationFailed as failure:
             self._close_ports()
-            self._log.write(self.status.run, logs.STDERR, f"[{failure.why}]\n".encode(), time.time())
+            self.note(failure.why)
             self._apply_policy(NOT_STARTED, 0.0, failure.why)
 
     def _relay(self, publish: PortForward) -> TcpRelay | PublishedUdpPort:

@@ -19,6 +19,7 @@ from itertools import chain
 
 from forge.embedded.process.faults.host_link import HostLink
 from forge.embedded.process.faults.switch import Switch
+from forge.embedded.process.guard import Guard
 from forge.embedded.process.hosts import Host, Names, host_of
 from forge.embedded.process.kernel import sockaddr
 from forge.embedded.process.kernel.sockaddr import Address
@@ -26,6 +27,7 @@ from forge.embedded.process.kernel.socket_calls import SocketCall, why_unsupport
 from forge.embedded.process.listeners import Target, loopback_of
 from forge.embedded.process.network import machine_resolver
 from forge.embedded.process.network.localhost import Localhost
+from forge.embedded.process.network.outside import OutsideConnections
 from forge.embedded.process.network.pod_calls import PodCalls
 from forge.embedded.process.network.udp_nat import UdpNat
 from forge.embedded.process.relays.peer_relay import begin_connect, in_family
@@ -57,11 +59,21 @@ class Network:
         names: Returns the DNS names that a service or pod can look up.
         switch: Applies the links and network faults between services. None for pods, which have no links.
         pod_calls: Records where pods connect to. None for services.
+        log: Adds a line to the log of a process.
+
+    Attributes:
+        guard: Keeps services from reaching an outside program in place of one of the lab's stores.
     """
 
     def __init__(
-        self, names: Callable[[Host], Names], switch: Switch | None = None, pod_calls: PodCalls | None = None
+        self,
+        names: Callable[[Host], Names],
+        switch: Switch | None = None,
+        pod_calls: PodCalls | None = None,
+        log: Callable[[str, str], None] = lambda *_: None,
     ) -> None:
+        self.guard = Guard()
+        self._outside = OutsideConnections(self.guard, log)
         self._loop = asyncio.get_running_loop()
         self._switch = switch
         self._pod_calls = pod_calls
@@ -88,7 +100,7 @@ class Network:
 
         It holds `Localhost.report`, the lab's published addresses, the inodes of the `HostFront` relays, and
         the ports of the machine's localhost that each process has connected to. Those are kept after an exit,
-        because a job may have written there.
+        because a job may have written there. `waits_for` is the store that holds up its connections, or "".
 
         Returns None if the process is not running with the seccomp filter, or the kernel hides some of its
         sockets.
@@ -100,7 +112,8 @@ class Network:
         for process, ports in self._reached.items():
             reached += [(process, port) for port in ports]
         fronts = [] if self._switch is None else self._switch.front_inodes()
-        return self._localhost.report(name) | {"published": published, "fronts": fronts, "reached": reached}
+        report = self._localhost.report(name) | {"published": published, "fronts": fronts, "reached": reached}
+        return report | {"waits_for": self._outside.waits_for(name)}
 
     def offer_ports(self, name: str) -> None:
         """Make a process's ports reachable on the machine's localhost, where those port numbers are free.
@@ -119,6 +132,7 @@ class Network:
         *listener* is the descriptor of its seccomp listener, or None if it has no filter. For a process that
         uses the machine's network, only its published ports are recorded.
         """
+        self._outside.on_start(spec.name, pid, has_filter=listener is not None)
         self._filtered.discard(spec.name)
         self._published[spec.name] = []
         for forward in spec.publish:
@@ -154,11 +168,12 @@ class Network:
         """
         self._loop.add_reader(listener, self._on_ready, _Caller(name, self._hosts[name], role), listener)
 
-    def detach(self, name: str) -> None:
-        """Note that a process has exited."""
+    def detach(self, name: str, *, has_completed: bool = False) -> None:
+        """Note that a process has exited. It *has_completed* if it did so by itself, with 0."""
         self._attached.discard(name)
         self._with_unseen_sockets.discard(name)
         self._localhost.on_exit(name)
+        self._outside.on_exit(name, has_completed=has_completed)
         if self._switch is not None:
             self._switch.detach(name)
 
@@ -169,6 +184,7 @@ class Network:
         self._published.pop(name, None)
         self._reached.pop(name, None)
         self._localhost.forget(name)
+        self.guard.forget(name)
         if host is not None and host not in self._hosts.values():
             self._nat.forget(host)
         if self._switch is not None:
@@ -189,6 +205,9 @@ class Network:
             call = SocketCall(listener)
         except OSError:  # its thread was interrupted
             return
+        self._handle(caller, call)
+
+    def _handle(self, caller: _Caller, call: SocketCall) -> None:
         is_answered = False
         try:
             is_answered = self._answer(caller, call)
@@ -206,6 +225,7 @@ class Network:
         """
         if call.name == "bind" and isinstance(error, PermissionError):
             self._with_unseen_sockets.add(caller.process)
+            self.guard.forget(caller.process)
         if call.name not in ("connect", "sendto", "sendmsg", "sendmmsg"):
             return
         if isinstance(error, PermissionError):
@@ -243,11 +263,18 @@ class Network:
             if loopback_of(wanted) is None:
                 if wanted[1]:
                     self._localhost.note_socket(caller.process, own, wanted[1])
+                    self._note_bind(caller, own, wanted[1], has_succeeded=True)
                 return False
             bind = self._localhost.bind if wanted[1] else self._localhost.bind_to_free_port
             code = bind(caller.process, own, wanted)
+            self._note_bind(caller, own, wanted[1], has_succeeded=code == 0)
         call.finish(code)
         return True
+
+    def _note_bind(self, caller: _Caller, own: socket.socket, port: int, *, has_succeeded: bool) -> None:
+        # Clients bind port 0 too, so that does not show that a store is about to listen.
+        if port and own.type == socket.SOCK_STREAM and caller.role is Role.PROGRAM:
+            self.guard.on_bind(caller.process, port, has_succeeded=has_succeeded)
 
     def _connect(self, caller: _Caller, call: SocketCall) -> bool:
         wanted = call.address()
@@ -261,11 +288,14 @@ class Network:
         with call.socket() as own:
             if own.type != socket.SOCK_DGRAM and not _is_unconnected_stream(own):
                 return False
+            target = self._target(caller, own, wanted)
             if own.type == socket.SOCK_STREAM:
+                if target is not None and self._keep_inside(caller, call, target):
+                    return True
                 self.host_link(caller.process).before_connect(own)
                 if loopback_of(wanted) or wanted[0].startswith("127."):
                     mark_as_lab(own)
-            code = self._begin_connect(caller, own, wanted)
+            code = self._begin_connect(caller, own, wanted, target)
             if code is None:
                 return False
             # A blocking `connect` must not return before the handshake is over. Left to the kernel, the call
@@ -275,9 +305,37 @@ class Network:
         call.finish(code)
         return True
 
-    def _begin_connect(self, caller: _Caller, own: socket.socket, wanted: Address) -> int | None:
+    def _keep_inside(self, caller: _Caller, call: SocketCall, target: Target) -> bool:
+        """Hold or refuse a `connect` that must not reach an outside program. Returns False for any other."""
+        port = target.address[1]
+        loopback = loopback_of(target.address)
+        if loopback is None:
+            for service, host in self._hosts.items():
+                is_unbound = host.address == target.address[0] and not self._localhost.has_bound(
+                    service, port
+                )
+                if is_unbound and self._outside.is_intercepted(caller.process, service, target.address):
+                    call.finish(errno.ECONNREFUSED)
+                    return True
+            return False
+        is_relayed = any((loopback, port) in self._published[name] for name in self._attached)
+        if target.localhost_of or is_relayed:
+            return False
+        objection = self._outside.objection(caller.process, (loopback, port))
+        if objection is None:
+            return False
+        if objection.may_wait:
+            self._outside.hold(
+                caller.process, call, port, objection.service, partial(self._handle, caller, call)
+            )
+        else:
+            call.finish(errno.ECONNREFUSED)
+        return True
+
+    def _begin_connect(
+        self, caller: _Caller, own: socket.socket, wanted: Address, target: Target | None
+    ) -> int | None:
         """Begin a connection and return its error number, or None to leave it to the kernel unchanged."""
-        target = self._target(caller, own, wanted)
         if target is None:
             return errno.ECONNREFUSED
         if target.localhost_of is None and loopback_of(wanted) and own.type == socket.SOCK_STREAM:

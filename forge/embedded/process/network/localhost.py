@@ -46,6 +46,8 @@ class Localhost:
         self._prune_at = _MIN_PORTS_TO_PRUNE
         self._bound: dict[str, dict[int, int]] = {}  # by process and inode, the TCP port that it asked for
         self._refused: dict[str, set[int]] = {}  # by process, the TCP ports that it found taken
+        # The listeners of ended runs. Another program may have bound their ports on localhost since.
+        self._ended: set[tuple[Port, Listener]] = set()
         self._on_free_ports: deque[tuple[Port, Listener, int]] = deque(maxlen=_RECENT_FREE_PORTS)
 
     def report(self, process: str) -> dict[str, object]:
@@ -69,6 +71,10 @@ class Localhost:
         """Record that a process binds the socket *own* to the fixed *port*. UDP sockets are ignored."""
         if own.type == socket.SOCK_STREAM:
             self._bound.setdefault(process, {})[os.fstat(own.fileno()).st_ino] = port
+
+    def has_bound(self, process: str, port: int) -> bool:
+        """Whether a process has bound a TCP port in its present run."""
+        return port in self._bound.get(process, {}).values()
 
     def bind_to_free_port(self, process: str, own: socket.socket, wanted: Address) -> int:
         """Bind a process's socket to port 0 at the *wanted* address, and return the error number, or 0.
@@ -96,6 +102,7 @@ class Localhost:
             ] not in new.loopbacks
             if is_twin and not _is_closed(twin, port):
                 self._listeners.add(port, twin)
+                self._ended.discard((port, twin))
                 self._bound.setdefault(twin.process, {})[inode] = port.number
 
     def _clashes(self, new: Listener, port: Port, own: socket.socket) -> bool:
@@ -133,7 +140,9 @@ class Localhost:
         if code == 0:
             self.note_socket(process, own, port.number)
             self._add_twin(listener, port)
-            self._listeners.add(port, replace(listener, address=sockaddr.plain(own.getsockname())))
+            listener = replace(listener, address=sockaddr.plain(own.getsockname()))
+            self._listeners.add(port, listener)
+            self._ended.discard((port, listener))
             self._offer_to_machine(port)
         if len(self._listeners) >= self._prune_at:
             self._prune(process)
@@ -150,7 +159,12 @@ class Localhost:
         # although it does not listen.
         if is_probe and self._is_anothers(host, port):
             return None
-        return self._listeners.target(host, wanted, port, self._publisher(port), self._running)
+        target = self._listeners.target(host, wanted, port, self._publisher(port), self._running)
+        if target is not None and target.localhost_of and loopback_of(target.address):
+            listener = self._listeners.find(target.localhost_of, str(loopback_of(wanted)), port)
+            if (port, listener) in self._ended:
+                return None
+        return target
 
     def _is_anothers(self, host: Host, port: Port) -> bool:
         """Whether a port belongs only to services or pods other than *host*, in this lab or another."""
@@ -161,6 +175,8 @@ class Localhost:
     def on_exit(self, process: str) -> None:
         self._bound.pop(process, None)
         self._refused.pop(process, None)
+        for port in self._listeners.ports_of(process):
+            self._ended.update((port, one) for one in self._listeners.on(port) if one.process == process)
         self.offer_ports(process)
 
     def offer_ports(self, process: str) -> None:
@@ -168,6 +184,7 @@ class Localhost:
             self._offer_to_machine(port)
 
     def forget(self, process: str) -> None:
+        self._ended = {(port, one) for port, one in self._ended if one.process != process}
         for port in self._listeners.ports_of(process):
             self._listeners.forget(process, port)
             self._offer_to_machine(port)

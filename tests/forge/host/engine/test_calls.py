@@ -58,17 +58,18 @@ def silent_engine(path):
 
 
 def test_a_containers_life(engine, container):
-    assert engine.exit_code_of(container.id, ["sh", "-c", ":"], 60) == 1
+    assert engine.run_check(container.id, ["sh", "-c", ":"], 60).code == 1
     for _ in range(2):
         engine.start_container(container.id)
     eventually(
-        lambda: engine.exit_code_of(container.id, ["sh", "-c", "[ ! -e /bin/cat ]"], 60),
+        lambda: engine.run_check(container.id, ["sh", "-c", "[ ! -e /bin/cat ]"], 60).code,
         lambda code: code == 0,
     )
     assert set(engine.changed_paths(container.id)) == {"/data", "/bin"}
-    assert engine.exit_code_of(container.id, ["sh", "-c", "echo out; echo err >&2; exit 3"], 60) == 3
-    assert engine.exit_code_of(container.id, ["missing"], 60) in (126, 127)
-    assert engine.exit_code_of(container.id, ["sh", "-c", "while sleep 0.05; do echo; done"], 0.5) is None
+    ended = engine.run_check(container.id, ["sh", "-c", "echo out; echo err >&2; exit 3"], 60)
+    assert (ended.code, ended.out, ended.err) == (3, "out\n", "err\n")
+    assert engine.run_check(container.id, ["missing"], 60) in (126, 127).code
+    assert engine.run_check(container.id, ["sh", "-c", "while sleep 0.05; do echo; done"], 0.5).code is None
     engine.set_restart_policy(container.id, "on-failure:3")
     for _ in range(2):
         engine.stop_container(container.id, 30)

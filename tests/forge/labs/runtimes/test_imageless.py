@@ -168,14 +168,14 @@ def test_another_program_on_a_services_port_is_named_and_fails_a_lab_that_has_re
     with socket.create_server(("127.0.0.1", 0)) as outsider:
         port = outsider.getsockname()[1]
         check = {"type": "tcp", "port": port, "retries": 100}
-        db = {"name": "db", "command": f"{sys.executable} -m http.server {port}", "healthCheck": check}
+        api = {"name": "api", "command": f"{sys.executable} -m http.server {port}", "healthCheck": check}
         client = {"name": "client", "command": connect(port), "job": True}
-        write_lab(forge.folder, services=[db, client | {"dependsOn": "db"}])
+        write_lab(forge.folder, services=[api, client | {"dependsOn": "api"}])
         assert f"holds localhost:{port} outside the lab" in forge("up").stderr
         forge("down")
         write_lab(forge.folder, services=[client])
         assert "warning" not in forge("up").stderr  # a lab may use the machine's server on purpose
-        write_lab(forge.folder, services=[client, db])
+        write_lab(forge.folder, services=[client, api])
         assert "service/client has connected to that program" in forge("up", check=6).stderr
         assert "service/client has connected to that program" in forge("status", check=6).stdout
 
