@@ -85,6 +85,6 @@ def _image_volumes(engine: Engine) -> dict[str, Owner | None]:
 
 
 def _clusters(engine: Engine) -> list[tuple[tuple[nodes.Node, ...], Owner | None]]:
-    """Pair each cluster with the owner of its network, since KIND nodes carry no owner label."""
+    """Pair each cluster with the lab that its network or mark names, as KIND nodes have no owner label."""
     networks = nodes.owners(engine)
     return [(cluster, nodes.owner_of(cluster, networks)) for cluster in nodes.find(engine).values()]

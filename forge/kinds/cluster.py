@@ -20,7 +20,7 @@ from forge.plan.runtimes import traits_of
 from forge.plan.values import Change, Desired, Key, Need, Observed, Verb
 from forge.retry import Deadline
 from forge.spec.images import declared_name
-from forge.spec.model import Cluster, Environment
+from forge.spec.model import KIND_NETWORK, Cluster, Environment
 from forge.spec.rules.step_links import file_writers, kubeconfig_writers, leaves_of
 from forge.threads import repeating
 
@@ -58,7 +58,7 @@ def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> Clus
                 workers=cluster.nodes.workers,
                 node_image=cluster.node_image,
                 kind_config=with_ranges(kind_config(cluster), cluster.name, context.allocation.ranges),
-                network=f"{spec.metadata.name}-net" if context.allocation.subnet is not None else None,
+                network=_network(spec, context),
                 pool=pool,
                 loads=tuple(image.name for image in spec.spec.images if image.is_loaded_into(cluster.name)),
                 chosen_context=cluster.context,
@@ -81,6 +81,12 @@ def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> Clus
                 return resource
             is_late = cluster.name in kubeconfig_writers(spec, file_writers(leaves_of(spec)))
             return replace(resource, kubeconfig=str(context.files.path(cluster.kubeconfig)), is_late=is_late)
+
+
+def _network(spec: Environment, context: PlanContext) -> str | None:
+    if spec.spec.uses_kind_network:
+        return KIND_NETWORK
+    return f"{spec.metadata.name}-net" if context.allocation.subnet is not None else None
 
 
 def _check_drivers(resources: tuple[ClusterResource, ...], runtime: str) -> None:

@@ -95,6 +95,11 @@ def _before_removal(change: Change, active: Mapping[Key, Change], last: Iterable
     if change.verb in (Verb.REMOVE, Verb.REPLACE) and change.key.cluster is None:
         gone = [key for key, other in active.items() if other.verb is Verb.REMOVE]
         needs += [Need(user) for user in gone if _is_used_by(change.key, user)]
+    if change.verb is Verb.REMOVE and change.key.kind == "network":
+        # Clusters that move to the network `kind` are on this one until they have been replaced.
+        needs += [
+            Need(key) for key, one in active.items() if key.traits.is_cluster and one.verb is Verb.REPLACE
+        ]
     return needs
 
 

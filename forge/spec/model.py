@@ -43,6 +43,8 @@ from forge.spec.stacks import DeferredStack
 from forge.threads import IMPORT_LOCK
 
 API_VERSION = "forge.praxis.dev/v1alpha1"
+KIND_NETWORK = "kind"
+"""The container network that kind makes, and shares among all of a user's clusters."""
 
 _OR_PATH = WithJsonSchema({"anyOf": [{"type": "object"}, {"type": "string"}]})
 """The JSON Schema of a field that is written as a mapping or as the path of a file.
@@ -121,6 +123,12 @@ class LoadBalancer(SpecModel):
 class Network(SpecModel):
     """The lab's own network."""
 
+    name: Literal["kind"] | None = Field(
+        default=None,
+        exclude_if=not_,
+        description="kind: put the nodes on kind's own network instead, for a suite that expects it. "
+        "The lab then has no load balancers, links, flat networks or registry.",
+    )
     cross_cluster: Flag = Field(default=False, description="Whether clusters share the lab network.")
     dns_zone: Zone | None = Field(
         default=None, description=f"DNS zone for templates and flat networks. Defaults to {DEFAULT_ZONE}."
@@ -247,6 +255,11 @@ class EnvironmentSpec(SpecModel):
         pattern=r"^(\./?|(\.\./)*\.\./?)$",
         description="Directory that all paths must stay inside: this file's (.) or a parent (.., ../..).",
     )
+
+    @property
+    def uses_kind_network(self) -> bool:
+        """Whether KIND nodes join kind's own network, so that the lab has none on a container engine."""
+        return self.network is not None and self.network.name == KIND_NETWORK
 
     @property
     def imageless(self) -> list[str]:

@@ -9,7 +9,7 @@ import yaml
 from forge.spec.expression import as_literal
 from forge.spec.fields import DEFAULT_ZONE
 from forge.spec.load import Loaded
-from forge.spec.model import Environment
+from forge.spec.model import KIND_NETWORK, Environment
 from forge.spec.parser.nodes import Path, plain
 from forge.spec.parser.scalars import resolve
 from forge.spec.redaction.logs import LogRedactor
@@ -65,7 +65,7 @@ def derived_names(environment: Environment) -> dict[str, Any]:
         for c in spec.clusters
     }
     return {
-        "network": f"{name}-net",
+        "network": KIND_NETWORK if spec.uses_kind_network else f"{name}-net",
         "containers": {s.name: f"{name}-{s.name}" for s in spec.services},
         "clusters": clusters,
     }

@@ -36,6 +36,8 @@ def ends_on_lab_network(context: FaultContext) -> list[Key]:
     """Return the services and clusters that can be the target or a peer of a network fault."""
     state = context.state
     ends = [Key("service", name) for name in state.allocation.addresses]
+    if state.allocation.subnet is None:  # its clusters are on the network `kind`
+        return sorted(state.resources.keys() & ends)
     for key in state.resources:
         if key.kind == "cluster" and context.adapters.clusters.driver(key.name) is not Driver.EXISTING:
             ends.append(key)
@@ -51,7 +53,10 @@ def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: flo
     target, peers = traffic.target, traffic.peers
     if outside := [end for end in traffic.ends if end not in (*ends, HOST)]:
         why = f"{outside[0]} is not on the lab network"
-        raise refused(how, why, "name clusters that Forge created, or services with `network: environment`")
+        hint = (
+            "name services with `network: environment`, or clusters that Forge created without network.name"
+        )
+        raise refused(how, why, hint)
     if target in peers:
         raise refused(how, f"{target} is on both sides")
     possible = tuple(end for end in ends if end != target)

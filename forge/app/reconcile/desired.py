@@ -229,6 +229,8 @@ def _allocation_request(spec: Environment, runtime: str) -> AllocationRequest:
 
     kind clusters share the lab network, while each embedded cluster gets an address block of its own.
     """
+    if spec.spec.uses_kind_network and not traits_of(runtime).uses_loopback:
+        return AllocationRequest(spec.metadata.name, runtime, network=False)
     services = services_with_address(spec, runtime)
     network = spec.spec.network
     own = tuple(c.name for c in spec.spec.clusters if c.driver != "existing")

@@ -15,6 +15,7 @@ spec:
   root: ..
   runtime: {provider: docker, clusterPrefix: pre}
   network:
+    name: null
     crossCluster: true
     dnsZone: lab.test
     subnet: 172.30.0.0/16

@@ -49,7 +49,11 @@ class AddressProbe:
             node
             for cluster in nodes.find(self._engine).values()
             for node in cluster
-            if node.cluster != self._node.cluster and node.running and node.role == "control-plane"
+            if node.cluster != self._node.cluster
+            and node.running
+            and node.role == "control-plane"
+            and node.marked_owner
+            == self._node.marked_owner  # the network `kind` also has the user's clusters
         )
         return next((node for node in peers if set(node.networks) & set(self._node.networks)), self._node)
 

@@ -117,7 +117,7 @@ class KindClusters:
             with self._creation_slot(wanted.name, progress, cancel):
                 self._pull_node_image(wanted, progress, cancel)
                 kind_started = True
-                run = KindRun(program, self._engine, folder, progress, cancel, on_nodes_up)
+                run = KindRun(program, self._engine, owner, folder, progress, cancel, on_nodes_up)
                 config = run.create_nodes(wanted).with_name(wanted.own_context)
                 return self._finish(wanted, folder, metadata, config, progress, cancel)
         except (ForgeError, EngineError) as error:

@@ -11,10 +11,12 @@ from pathlib import Path
 from typing import Any
 
 from forge.errors import ToolMissing
-from forge.host.clusters.kind import dns_probe
+from forge.host.clusters.kind import dns_probe, owner_mount
 from forge.host.engine import Engine
 from forge.plan.interfaces.progress import Progress
 from forge.plan.resources import ClusterResource
+from forge.plan.values import Owner
+from forge.spec.model import KIND_NETWORK
 
 API_VERSION = "kind.x-k8s.io/v1alpha4"
 CONFIGURES_NODES = "Writing configuration"
@@ -66,16 +68,19 @@ def program(environ: Mapping[str, str]) -> str:
     return str(Path(found).absolute())
 
 
-def configuration(wanted: ClusterResource) -> str:
+def configuration(wanted: ClusterResource, owner: Owner | None = None) -> str:
     """Return the content of kind's `--config` file for a cluster, as JSON.
 
     It is the user's `kindConfig` plus the cluster's name and kubeadm patches that speed up the creation. The
-    node list is built from the cluster's node counts, unless `kindConfig` has one.
+    node list is built from the cluster's node counts, unless `kindConfig` has one. On the network `kind`,
+    each node is marked with *owner*.
     """
     nodes = [{"role": "control-plane"}] * wanted.control_planes + [{"role": "worker"}] * wanted.workers
     own: dict[str, Any] = {"kind": "Cluster", "apiVersion": API_VERSION}
     given = {key: plain(value) for key, value in wanted.kind_config.items() if key not in own}
     config = {"nodes": nodes, **given, **own, "name": wanted.full_name}
+    if owner is not None and wanted.network == KIND_NETWORK and isinstance(config["nodes"] or [], list):
+        config["nodes"] = [owner_mount.with_owner(node, owner) for node in config["nodes"] or nodes]
     patches = config.get("kubeadmConfigPatches") or []
     if isinstance(patches, list):
         ours = [_RATE_LIMIT_PATCH, *_ECDSA_PATCHES, dns_probe.KUBEADM_PATCH]

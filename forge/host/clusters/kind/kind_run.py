@@ -20,6 +20,7 @@ from forge.host.kube import kubeconfig
 from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource
+from forge.plan.values import Owner
 
 
 class KindRun(Frozen):
@@ -30,6 +31,7 @@ class KindRun(Frozen):
 
     program: str
     engine: Engine
+    owner: Owner
     folder: ClusterDirectory
     progress: Progress
     cancel: Cancel
@@ -60,7 +62,7 @@ class KindRun(Frozen):
         with tempfile.TemporaryDirectory(prefix="kind-", dir=parent) as directory:
             folder = Path(directory)
             file, access = folder / "kind.yaml", folder / "kubeconfig"
-            file.write_text(kind_cli.configuration(wanted), encoding="utf-8")
+            file.write_text(kind_cli.configuration(wanted, self.owner), encoding="utf-8")
             argv = [self.program, "create", "cluster", "--name", wanted.full_name]
             argv += ["--config", str(file), "--kubeconfig", str(access), "--retain"]
             argv += ["--image", wanted.node_image] if wanted.node_image else []

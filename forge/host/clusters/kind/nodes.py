@@ -1,15 +1,17 @@
 """Find, start, stop and remove the node containers of KIND clusters.
 
-kind cannot add Forge's labels to its containers, so ownership comes from the labels of their network.
+kind cannot add Forge's labels to its containers, so ownership comes from the labels of their network, or from
+the mark of owner_mount.py.
 """
 
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import field, replace
 
 from forge.frozen import Frozen
+from forge.host.clusters.kind import owner_mount
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.engine import Engine, EngineError, containers, labels
 from forge.host.engine.models import ContainerInfo
@@ -32,6 +34,7 @@ class Node(Frozen):
         port: The host port of its API server, if published.
         cached_images: The value of Forge's cached-images label, which a node has only if it runs from a
             cached node image.
+        marked_owner: The lab that a node on the network `kind` is marked with.
     """
 
     id: str
@@ -44,6 +47,7 @@ class Node(Frozen):
     bind: str = "127.0.0.1"
     started_at: float = field(default=0.0, compare=False)
     cached_images: str = field(default="", compare=False, repr=False)
+    marked_owner: Owner | None = field(default=None, compare=False, repr=False)
 
     @property
     def running(self) -> bool:
@@ -68,7 +72,20 @@ def find(engine: Engine, cluster: str | None = None) -> dict[str, tuple[Node, ..
     for container in engine.containers(("label", label)):
         node = _node(container)
         found.setdefault(node.cluster, []).append(node)
-    return {name: tuple(sorted(nodes, key=_start_order)) for name, nodes in found.items()}
+    return {
+        name: tuple(sorted(_with_marked_balancer(nodes), key=_start_order)) for name, nodes in found.items()
+    }
+
+
+def _with_marked_balancer(cluster: list[Node]) -> list[Node]:
+    """Give kind's load balancer, which takes no mounts, the mark of the control planes behind it."""
+    marks = {node.marked_owner for node in cluster if node.role == "control-plane"}
+    if len(marks) != 1:
+        return cluster
+    (mark,) = marks
+    return [
+        replace(one, marked_owner=mark) if one.role == "external-load-balancer" else one for one in cluster
+    ]
 
 
 def named(engine: Engine, cluster: str) -> tuple[Node, ...]:
@@ -108,6 +125,7 @@ def _node(container: ContainerInfo) -> Node:
         bind=api.bind if api else "127.0.0.1",
         started_at=container.started_at or 0.0,
         cached_images=container.labels.get(labels.CACHED_IMAGES, ""),
+        marked_owner=owner_mount.owner_in(container.mounts),
     )
 
 
@@ -129,8 +147,11 @@ def owners(engine: Engine) -> dict[str, Owner]:
 
 
 def owner_of(nodes: Iterable[Node], networks: Mapping[str, Owner]) -> Owner | None:
-    """Return the environment that owns the network of all these nodes, or None."""
-    each = {next((networks[i] for i in node.networks if i in networks), None) for node in nodes}
+    """Return the environment that all these nodes are marked with or have the network of, or None."""
+    each = set()
+    for node in nodes:
+        by_network = next((networks[one] for one in node.networks if one in networks), None)
+        each.add(node.marked_owner or by_network)
     return each.pop() if len(each) == 1 else None
 
 
@@ -196,7 +217,10 @@ def _stop(engine: Engine, node: Node) -> None:
 
 def remove(engine: Engine, nodes: Collection[Node]) -> None:
     """Remove the nodes and their anonymous volumes, ignoring missing ones."""
-    all_at_once(lambda n: _remove(engine, n), nodes)
+    # kind's load balancer goes first, because only the other nodes may show whose it is.
+    balancers = [node for node in nodes if node.role == "external-load-balancer"]
+    for group in (balancers, [node for node in nodes if node not in balancers]):
+        all_at_once(lambda n: _remove(engine, n), group)
 
 
 def _remove(engine: Engine, node: Node) -> None:

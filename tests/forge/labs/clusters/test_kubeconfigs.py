@@ -41,7 +41,12 @@ def write(forge, *kubeconfigs, context="shop-host", steps=()):
     clusters = [{"name": "host", "context": context, "stacks": ["s"]}, {"name": "member"}]
     stacks = {"s": {"steps": list(steps)}}
     write_lab(
-        forge.folder, runtime={"clusterPrefix": ""}, clusters=clusters, kubeconfigs=kubeconfigs, stacks=stacks
+        forge.folder,
+        runtime={"clusterPrefix": ""},
+        network={"name": "kind"},
+        clusters=clusters,
+        kubeconfigs=kubeconfigs,
+        stacks=stacks,
     )
 
 

@@ -7,11 +7,14 @@ from contextlib import contextmanager
 import pytest
 
 from forge.errors import OperationFailed
-from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind import nodes, owner_mount
+from forge.host.clusters.state_files import ClusterDirectory
+from forge.host.clusters.targets import initial_metadata
 from forge.host.engine import labels
 from forge.host.images import caches, node_image
 from forge.host.images.loader import open_images
 from forge.plan.resources import ClusterResource, Driver
+from forge.plan.values import Owner
 from tests.forge.kit.clusters_contract import silent
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.kind import image as node
@@ -57,13 +60,18 @@ def test_a_node_boots_with_the_cached_images_and_takes_a_newer_one(docker, kind,
     def images(lab):
         return open_images("docker", tmp_path / lab, docker.socket_path)
 
+    owner = Owner(name, name)
+    (mark,) = owner_mount.with_owner({}, owner)["extraMounts"]
+
     def load(lab):
+        ClusterDirectory(tmp_path / lab, name).write(initial_metadata(cluster, owner, ""))
         told = []
         return images(lab).load(reference, [cluster], told.append, threading.Event()), told
 
     @contextmanager
     def booted(image):
         as_node = [f"--label={nodes.CLUSTER}={name}", "--privileged", "--volume=/var", "--tmpfs=/run"]
+        as_node.append(f"--volume={mark['hostPath']}:{mark['containerPath']}:ro")
         container = docker.run("run", "--detach", *as_node, image)
         try:
             assert eventually(lambda: reference in docker.exec(container, ["crictl", "images"]).out)
