@@ -7,7 +7,7 @@ bundles get no key. A suite may add entries of its own to such a file, and those
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -217,11 +217,13 @@ def _contexts(link: KubeconfigLink, clusters: Clusters) -> dict[str, kubeconfig.
     """Return the context of each of a file's clusters that exists, by the cluster's name."""
     found = {}
     for name in link.clusters:
-        with suppress(ForgeError, kubeconfig.InvalidKubeconfig):  # it is not created yet, or was deleted
+        try:
             context = kubeconfig.read(clusters.access(name).kubeconfig)
-            server = clusters.node_server(name) if link.address == "node" else context.server
-            if server is not None:
-                found[name] = context.with_server(server)
+        except ForgeError, kubeconfig.InvalidKubeconfig:
+            continue  # it is not created yet, or was deleted
+        server = clusters.node_server(name) if link.address == "node" else context.server
+        if server is not None:
+            found[name] = context.with_server(server)
     return kubeconfig.with_distinct_names(found)
 
 

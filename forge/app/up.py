@@ -147,6 +147,7 @@ def _preflight(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
     spec, adapters = prepared.desired_state.spec, prepared.factories.adapters(prepared.plan.runtime)
     for warning in preflight(spec, prepared.plan, prepared.observed, prepared.state, adapters):
         note(WarningNote(warning))
+    _note_renamed_contexts(prepared, note)
     _warn_about_inotify(prepared, note)
     _warn_about_ports(prepared, note)
     _warn_about_sizes(prepared, note)
@@ -156,6 +157,17 @@ def _preflight(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
 
         for warning in () if prepared.partial else network_warnings(spec):
             note(WarningNote(warning))
+
+
+def _note_renamed_contexts(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
+    """Mention a running cluster's new `context`, for which the plan has no action."""
+    for key, cluster in prepared.desired_state.clusters.items():
+        if cluster.chosen_context is None or key not in prepared.observed:
+            continue
+        with suppress(ForgeError):  # its creation has not finished
+            present = prepared.factories.adapters(prepared.plan.runtime).clusters.access(key.name).context
+            if present != cluster.chosen_context:
+                note(f"the context of {key} changes from {present} to {cluster.chosen_context}")
 
 
 def _warn_about_inotify(prepared: PreparedPlan, note: Callable[[str], None]) -> None:

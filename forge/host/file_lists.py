@@ -8,6 +8,7 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
 from forge.host import git_files
+from forge.plan.clusters.kubeconfig_links import is_link_target
 from forge.plan.restarts.editor_files import is_editor_file
 from forge.plan.restarts.source_files import BY_PRODUCTS, has_code_suffix, is_written_by_programs
 from forge.threads import IMPORT_LOCK
@@ -59,7 +60,18 @@ def list_files(top: Path, scope: Scope, state_dir: Path) -> Listing:
         for path in [path for path in listing if path.startswith(marked)]:
             if listing[path][1] is not GitStatus.TRACKED:
                 del listing[path]
+    for path in [path for path, (_, status) in listing.items() if status is not GitStatus.TRACKED]:
+        if path != str(top) and _is_kubeconfig_link(path):
+            del listing[path]
     return listing
+
+
+def _is_kubeconfig_link(path: str) -> bool:
+    """Return True for a link of spec.kubeconfigs. It leads into a state directory, which holds no edits."""
+    try:
+        return is_link_target(PurePosixPath(os.readlink(path)))  # noqa: PTH115 - it runs for each file
+    except OSError:
+        return False
 
 
 def walk(top: Path, scope: Scope, state_dir: Path) -> Iterator[tuple[str, GitStatus | None]]:

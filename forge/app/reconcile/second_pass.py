@@ -8,16 +8,21 @@ from dataclasses import replace
 
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.errors import Unhealthy
+from forge.plan.fingerprint import keyed_hash
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import StepResource
+from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Key, Plan
 from forge.threads import IMPORT_LOCK
 
 
 def outdated_steps(prepared: PreparedPlan, applied: Plan) -> dict[Key, str]:
     """Return the steps that a complete run has left outdated, each with the cause."""
+    outdated = dict.fromkeys(
+        _stale_kubeconfig_readers(prepared, applied), "a kubeconfig that it reads has changed"
+    )
     if not any(action.change.key.kind == "step" for action in applied.actions):
-        return {}
+        return outdated
     state = prepared.lab.store.read()
     if state is None:
         return {}
@@ -26,7 +31,6 @@ def outdated_steps(prepared: PreparedPlan, applied: Plan) -> dict[Key, str]:
         from forge.stack.changes.step_drift import edit_of
 
     adapters = prepared.factories.adapters(applied.runtime)
-    outdated: dict[Key, str] = {}
     for cluster in state.captures:
         moved = moved_captures(cluster, state.resources, applied.desired, adapters)
         outdated |= dict.fromkeys(moved, "its captured value has changed")
@@ -36,6 +40,31 @@ def outdated_steps(prepared: PreparedPlan, applied: Plan) -> dict[Key, str]:
         ):
             outdated[key] = cause
     return outdated
+
+
+def _stale_kubeconfig_readers(prepared: PreparedPlan, applied: Plan) -> list[Key]:
+    """Return the steps that have read a file of `spec.kubeconfigs` before this run refreshed it."""
+    spec = prepared.desired_state.spec
+    state = prepared.lab.store.read() if spec.spec.kubeconfigs else None
+    if state is None:
+        return []
+    with IMPORT_LOCK:
+        from forge.stack.changes.fingerprint import fingerprint
+        from forge.stack.order.flatten import flatten
+        from forge.stack.order.kubeconfig_readers import kubeconfig_readers
+
+    files = prepared.factories.adapters(applied.runtime).files.within(spec.spec.root)
+    acted = {action.change.key for action in applied.actions}
+    stale = []
+    for key in dict(kubeconfig_readers(spec, [key for key, _ in flatten(spec)])):
+        desired, record = applied.desired.get(key), state.resources.get(key)
+        if desired is None or record is None or not isinstance(desired.resource, StepResource):
+            continue
+        if key in acted and runs_a_command(desired):  # it may have changed the file itself
+            continue
+        if keyed_hash(fingerprint(desired.resource, files), state.key) != record.fingerprint:
+            stale.append(key)
+    return stale
 
 
 def never_settles(key: Key, cause: str) -> Unhealthy:

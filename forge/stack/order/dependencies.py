@@ -87,7 +87,7 @@ def with_dependencies(
             _add_template_edges(_service_paths(service, spec), producers, desired, edges)
     merged = links.add_to({key: _merge_edges(d, found[key]) for key, d in desired.items()})
     merged = with_late_certificates(merged, [key for key, _ in steps])
-    merged = with_kubeconfig_order(spec, merged, steps)
+    merged = with_kubeconfig_order(spec, merged, [key for key, _ in steps])
     return with_mount_order(spec, merged, outputs, "" if files is None else str(files.config_dir))
 
 

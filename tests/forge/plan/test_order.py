@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from forge.plan.causes import Reason, because
 from forge.plan.order import order, removal_order
-from forge.plan.values import Action, Change, Condition, Desired, Need, Plan, Verb
+from forge.plan.values import Action, Change, Condition, Desired, Key, Need, Plan, Verb
 from tests.forge.kit.plans import NET, need, network, plan_text, service, svc
 
 
@@ -90,3 +90,13 @@ def test_a_new_service_waits_for_the_address_of_a_removed_one(verb, joins, waits
     new = replace(new, resource=replace(new.resource, network_name=joins))
     actions = order([Change(verb, new.key), Change(Verb.REMOVE, svc("old"))], {new.key: new})
     assert any(need("old") in action.after for action in actions) == waits
+
+
+def test_a_network_is_removed_after_a_cluster_has_moved_to_another() -> None:
+    hub = Desired(Key("cluster", "hub"), "hub", "f", None)
+    cause = because(Reason.NOT_FOUND)
+    actions = order([Change(Verb.REMOVE, NET, cause), Change(Verb.REPLACE, hub.key, cause)], {hub.key: hub})
+    assert [(action.change.key, action.after) for action in actions] == [
+        (hub.key, ()),
+        (NET, (Need(hub.key),)),
+    ]

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from forge.host.file_lists import Scope, list_files
 from forge.host.files import LabFiles
 from forge.plan.build_context.ignore import DockerIgnore
 from tests.forge.kit.forked_forge import ForkedForge
@@ -78,16 +79,18 @@ def test_the_files_follow_the_clusters_from_up_to_down(project, tmp_path):
     shared = kubectl(both, "get", "secret/member", "-ogo-template={{.data.config | base64decode}}")
     assert shared == both.read_text().strip()
     assert not list(LabFiles(forge.folder, forge.folder / ".forge").tree("build", DockerIgnore(())))
+    assert not list_files(forge.folder / "build", Scope.PROJECT, forge.folder / ".forge")
 
     identity = kubectl(both, "get", "namespace/kube-system", "-ojsonpath={.metadata.uid}")
     kubectl(both, "config", "set-cluster", "theirs", "--server=https://theirs.test")
     kubectl(both, "config", "use-context", "kind-member")
-    write(forge, BOTH, context="renamed")
+    write(forge, BOTH, context="renamed", steps=[SHARE])
     forge("test", "--", "kubectl", "--context", "renamed", "get", "nodes")
     assert contexts(both) == (["kind-member", "renamed"], "renamed")
     assert kubectl(both, "get", "namespace/kube-system", "-ojsonpath={.metadata.uid}") == identity
     assert forge("cluster", "kubectl", "host", "--", "config", "current-context").stdout.strip() == "renamed"
     assert not member.is_symlink()
+    forge("status")
 
     forge("cluster", "delete", "host")
     assert contexts(both) == (["kind-member"], "")
