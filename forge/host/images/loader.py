@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
-from forge.errors import ForgeError, Interrupted, OperationFailed
+from forge.errors import ForgeError, Interrupted, OperationFailed, UsageError
 from forge.host import command
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.nodes import Node
@@ -163,7 +163,7 @@ class EngineImages:
         if stores is None or appended is None:
             stores = _on_each(self._nodes(clusters), lambda node: kind_nodes.inspect(engine, node))
         if not stores:
-            raise nodes_missing(", ".join(cluster.name for cluster in clusters))
+            raise _no_nodes(clusters[0])
         listings = {node: store.images for node, store in stores.items()}
         for label in {node.cached_images for node in stores}:
             self._records.add_label(label)
@@ -316,7 +316,10 @@ class EngineImages:
         """Return the node containers of the lab's KIND clusters, without kind's load balancers."""
         found: list[Node] = []
         for cluster in clusters:
-            found += nodes.created_in(self._engine, ClusterDirectory(self._state_dir, cluster.name))
+            if cluster.driver is Driver.EXISTING:  # only `cluster load-image` names one
+                found += nodes.named(self._engine, cluster.full_name)
+            else:
+                found += nodes.created_in(self._engine, ClusterDirectory(self._state_dir, cluster.name))
         return [node for node in found if node.role != "external-load-balancer"]
 
     @contextmanager
@@ -395,6 +398,18 @@ def _megabytes(size: int) -> str:
 
 def _count(targets: Collection[Node]) -> str:
     return f"{len(targets)} nodes" if len(targets) > 1 else "1 node"
+
+
+def _no_nodes(cluster: ClusterResource) -> ForgeError:
+    if cluster.driver is not Driver.EXISTING:
+        return nodes_missing(cluster.name)
+    return UsageError(
+        "FG0719",
+        "cannot load an image into a cluster that Forge did not create",
+        why=f"cluster {cluster.name!r} has driver: existing",
+        hint="push the image to a registry that it can pull from, or use `kind load docker-image`",
+        changed=False,
+    )
 
 
 def _not_in_engine(reference: str) -> OperationFailed:

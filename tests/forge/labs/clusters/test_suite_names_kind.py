@@ -174,6 +174,10 @@ def test_a_script_finds_its_contexts_and_files_beside_the_users_own_cluster(shel
         forge("cluster", "delete", "host")
         shutil.rmtree(forge.folder)
     else:
+        forge("cluster", "load-image", "member", IMAGE)
+        forge("fault", "partition", "member")
+        assert "FORGE-PREROUTING" in run("docker exec member-control-plane iptables -t mangle -S")
+        forge("fault", "restore", "--all")
         run("kind delete cluster --name member")
         run(f"docker create --name member-control-plane --label io.x-k8s.kind.cluster=member {IMAGE} python3")
         assert forge.data("cluster", "list")["clusters"][1]["state"] == "gone"
