@@ -68,7 +68,7 @@ def test_a_containers_life(engine, container):
     assert set(engine.changed_paths(container.id)) == {"/data", "/bin"}
     ended = engine.run_check(container.id, ["sh", "-c", "echo out; echo err >&2; exit 3"], 60)
     assert (ended.code, ended.out, ended.err) == (3, "out\n", "err\n")
-    assert engine.run_check(container.id, ["missing"], 60) in (126, 127).code
+    assert engine.run_check(container.id, ["missing"], 60).code in (126, 127)
     assert engine.run_check(container.id, ["sh", "-c", "while sleep 0.05; do echo; done"], 0.5).code is None
     engine.set_restart_policy(container.id, "on-failure:3")
     for _ in range(2):
