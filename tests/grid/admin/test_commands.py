@@ -374,7 +374,6 @@ def copy(source, target):
         (None, AWAY, "init east", "where the grid was created"),
         (None, AWAY, "invite west", "where the grid was created"),
         (None, AWAY, "renew west", "grid-admin join west"),
-        (None, AWAY, "join west --model a=http://a --model A=http://b", "InferenceProvider a"),
     ],
 )
 def test_a_refusal_says_why_and_writes_nothing(prepare, folder, command, message, capsys):

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+import yaml
 
 from grid.reconcile.main import main
 from tests.grid.kit.chart_sites import admin
@@ -136,3 +137,10 @@ def test_an_edges_budget_is_a_limit_that_needs_the_cache_price(tmp_path, capsys)
     extend_usage(folder / "edge.yaml", {"usd_per_day": {"default": None, "alice": 5}})
     assert main(["--dir", str(folder), "--check"]) == 2
     assert "cacheReadPrice" in capsys.readouterr().err
+
+
+def test_a_site_starts_with_two_servers_of_one_model(tmp_path):
+    admin(tmp_path, "init east --host 127.0.0.1 --model m=http://gpu-1:8000 --model m=http://gpu-2:8000")
+    documents = yaml.safe_load_all((tmp_path / "east/resources/providers.yaml").read_text())
+    assert [each["metadata"]["name"] for each in documents] == ["m", "m-2"]
+    assert main(["--dir", str(tmp_path / "east"), "--check"]) == 0
