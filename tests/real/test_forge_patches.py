@@ -112,6 +112,7 @@ def test_an_item_is_added_beside_a_namesake_and_recognized_after_it_has_gained_a
     assert lab.get("rolebinding/agents", ".subjects[*].name") == "agent agent"
 
 
+@pytest.mark.long
 def test_a_released_lab_plans_only_the_item_that_was_taken_for_its_namesake(lab):
     create_binding(lab, "added", ELSEWHERE | {"name": "other"})
     create_binding(lab, "skipped", ELSEWHERE)

@@ -124,6 +124,7 @@ def test_a_path_that_is_not_the_labs_is_refused_before_anything_is_created(proje
     assert not (forge.folder / ".forge/clusters").exists()
 
 
+@pytest.mark.long
 def test_another_labs_link_is_taken_or_removed_only_once_that_lab_is_gone(project, tmp_path):
     first, second = project("first"), project("second")
     own = {"path": "~/first.config", "clusters": ["host"]}
