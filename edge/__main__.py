@@ -4,13 +4,13 @@ import gc
 import signal
 import sys
 
+from praxis_startup import collect_garbage_rarely
+
 
 def main() -> int:
     """Run the gateway. Ctrl-C kills the process until the gateway installs its signal handlers."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    # With Python's default threshold, garbage collections during the imports take a sixth of the start-up
-    # time.
-    gc.set_threshold(250_000)
+    collect_garbage_rarely()
     from edge.main import main as run
 
     code = run()

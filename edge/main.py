@@ -20,11 +20,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from edge.cli.arguments import build_parser
-from edge.cli.output import print_text
-from edge.config.problems import ConfigRejected
-from edge.keys.key_store import KeysUnchanged
-from edge.money.storage.usage_file import UsageFileError
-from grid.telemetry.version import version
+from praxis_startup import import_lazily
 
 _COMMANDS = {
     None: "edge.serve:start",
@@ -53,6 +49,17 @@ def main(argv: Sequence[str] | None = None) -> int:
     file = given or Path(os.environ.get("PRAXIS_CONFIG") or "praxis.yaml")
     if given is None and args.keys_file is None and args.usage_file is None and not file.exists():
         parser.error(f"{file} not found: specify the configuration with -c FILE")
+    is_server = not (args.command or args.validate or args.dump or args.expand)
+    if argv is None and not is_server:  # with *argv*, the process is the caller's
+        import_lazily()
+    return _run(args, file)
+
+
+def _run(args: argparse.Namespace, file: Path) -> int:
+    from edge.config.problems import ConfigRejected
+    from edge.keys.key_store import KeysUnchanged
+    from edge.money.storage.usage_file import UsageFileError
+
     try:
         command: Callable[[argparse.Namespace, Path], int] = pkgutil.resolve_name(_COMMANDS[args.command])
         return command(args, file)
@@ -64,7 +71,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _show_version() -> int:
+    from edge.cli.output import print_text
     from edge.version import BUILD, EXTENSION, HOW_TO_COMPILE, why_interpreted  # imports the request path
+    from grid.telemetry.version import version
 
     why = why_interpreted()
     described = f"{BUILD}: {why}" if why else BUILD

@@ -6,21 +6,16 @@ import os
 import signal
 import sys
 
-_LAZY_IMPORTERS = frozenset({"forge", "kubernetes", *sys.stdlib_module_names})
-"""The packages whose `import` statements are lazy on Python 3.15. All others are eager, even with `lazy`."""
+from praxis_startup import collect_garbage_rarely, import_lazily
 
 
 def main() -> None:
-    # At Python's default threshold, garbage collection during imports takes a fifth of a short command.
-    gc.set_threshold(250_000)
+    collect_garbage_rarely()
     if None in (sys.stdin, sys.stdout, sys.stderr):
         _reopen_closed_streams()
     if isinstance(sys.stdout, io.TextIOWrapper):  # JSON and YAML are UTF-8 in every locale
         sys.stdout.reconfigure(encoding="utf-8", errors="surrogateescape")
-    if sys.version_info >= (3, 15):
-        # Most commands use few of the modules that they would import. Daemons stay eager.
-        sys.set_lazy_imports_filter(lambda importer, *_: str(importer).partition(".")[0] in _LAZY_IMPORTERS)
-        sys.set_lazy_imports("all")
+    import_lazily()
     try:
         from forge.cli.main import run  # imported here so that an early Ctrl-C prints no traceback
 

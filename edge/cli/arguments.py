@@ -5,8 +5,6 @@ from contextlib import suppress
 from datetime import date
 from pathlib import Path
 
-from edge.filters.api_key_auth.people import HEADER_NAME
-
 EXAMPLE_CONFIG = """
 keys_file: keys.json
 models:
@@ -153,6 +151,8 @@ def _add_config(command: argparse.ArgumentParser) -> None:
 
 
 def _header_name(text: str) -> str:
+    from edge.filters.api_key_auth.people import HEADER_NAME  # slow, and `--help` does not need it
+
     if not HEADER_NAME.fullmatch(text) or text.lower() in _RESERVED_HEADERS:
         raise argparse.ArgumentTypeError("must be the name of a header such as X-OpenWebUI-User-Email")
     return text

@@ -13,8 +13,8 @@ from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, KubeError
 from grid.kube.client import connect
 from grid.kube.leader_election import LeaderElector, LeaseTiming
 from grid.mesh.model import Membership, SiteMember, SiteMetadata
-from grid.reconcile.main import assemble
 from grid.reconcile.observe.metrics_scraper import session
+from grid.reconcile.operator import assemble
 from grid.reconcile.settings import OperatorSettings
 from grid.seal.grant import Grant
 from tests.e2e.kit.grid_labs import brought_up, released_copy

@@ -41,7 +41,8 @@ class Checkout:
     def upgrade(self) -> None:
         shutil.rmtree(self.source / "forge")
         shutil.copytree(release.ROOT / "forge", self.source / "forge")
-        shutil.copy(release.ROOT / "praxis_shared_names.py", self.source)
+        for module in release.ROOT.glob("praxis_*.py"):
+            shutil.copy(module, self.source)
 
     def forge(self, *arguments: str):
         return json.loads(self.output(*arguments, "--output", "json"))["data"]

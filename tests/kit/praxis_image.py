@@ -26,6 +26,7 @@ def prepared(engine: Engine, context: Path) -> str:
         "hatch_build.py",
         "pyproject.toml",
         "praxis_shared_names.py",
+        "praxis_startup.py",
         "pytest_praxis_forge.py",
     ):
         shutil.copy(ROOT / file, context)

@@ -27,8 +27,8 @@ from grid.kube.leader_election import LeaderElector, LeaseTiming
 from grid.reconcile.actions import Emit, WriteOverlay
 from grid.reconcile.apply.manifests import configmap, event
 from grid.reconcile.loop import ReconcileLoop
-from grid.reconcile.main import assemble
 from grid.reconcile.observe.metrics_scraper import session
+from grid.reconcile.operator import assemble
 from grid.reconcile.settings import OperatorSettings
 from tests.grid.kit.fake_kube import FakeKube
 from tests.grid.kit.resources import gateway, network, provider, site

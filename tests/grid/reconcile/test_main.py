@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from grid.reconcile import settings
-from grid.reconcile.main import main, parser
+from grid.reconcile.arguments import parser
+from grid.reconcile.main import main
 from grid.sync.main import main as sync
 from grid.telemetry import admin
 
