@@ -28,7 +28,10 @@ def rate_limit(symptom: str) -> RateLimit:
 
 
 def credentials_note(problem: str, *, is_cured: bool) -> str:
-    """Return a sentence for a finding with the status 401, which a dead session store can cause too."""
+    """Return a note that the credentials may have expired, if the request still gets 401 after a repair.
+
+    A 401 is not taken for a user's mistake outright, because a failed session store causes it too.
+    """
     if is_cured or not has_status(problem, HTTPStatus.UNAUTHORIZED):
         return ""
     return "The request's credentials may have expired."
