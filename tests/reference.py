@@ -77,6 +77,7 @@ VARIABLES = {
         "FORCE_COLOR": "Turns colour on without a terminal, unless empty or `NO_COLOR` is set.",
         "TERM": "`dumb` turns off colour and live progress.",
         "GITHUB_ACTIONS": "`true` also prints configuration problems as file annotations.",
+        "CI": "If set, `status` withholds reasons that it cannot mask on a terminal too.",
         "FORGE_SEED": "The seed of `lab.fault.random`, to replay a schedule.",
         "FORGE_DIRECT_NETWORK": "`1` in the `env` of an embedded service exempts it from the relays between services.",
         "PORT": "In the `.env` beside a Procfile, the first port of its processes.",
