@@ -143,6 +143,10 @@ def reason_mask(lab: LocatedLab, *, withholds: bool) -> Callable[[str | None, st
         notice = f"the reason is withheld: {missing.what}: {missing.why}" if missing else ""
     except ForgeError as error:
         notice = f"the reason is withheld, because the lab's secrets cannot be read ({error.code})"
+        # A terminal still gets the reasons, and the clusters' Secrets can be read without forge.yaml.
+        if not withholds and (state := lab.store.read()):
+            with closing(Adapters(lab, state.runtime, state.owner)) as adapters:
+                add_running_clusters(known, state, adapters)
     redactor = known.redactor(only_secret=True)
 
     def mask(cluster: str | None, reason: str) -> str:

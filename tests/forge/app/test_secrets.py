@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from forge.app.adapters import Adapters
-from forge.app.secrets import add_cluster_secrets, add_service_values, all_secrets, lab_secrets
+from forge.app.secrets import add_cluster_secrets, add_service_values, all_secrets, lab_secrets, reason_mask
 from forge.errors import ForgeError
 from forge.plan.values import Owner
 from forge.spec.redaction.origins import KnownValues
@@ -98,7 +98,9 @@ def test_a_generated_secret_may_be_missing_but_not_unreadable(tmp_path, monkeypa
             lab_secrets(fake.lab, loaded, None, adapters)
 
 
-def test_a_clusters_secrets_are_skipped_only_on_request_and_if_it_is_unreachable(tmp_path, monkeypatch):
+@pytest.fixture
+def with_a_secret(tmp_path, monkeypatch):
+    """A lab whose cluster `dev` has a Secret with the value `canary`."""
     fake = FakeClusterLab(tmp_path, Machine())
     fake.write(HEAD + "  clusters: [{name: dev}]\n")
     fake.up()
@@ -107,11 +109,25 @@ def test_a_clusters_secrets_are_skipped_only_on_request_and_if_it_is_unreachable
     monkeypatch.setattr("forge.app.secrets.Adapters", lambda *_: adapters)
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "namespace": "shop"}}
     adapters.kube("dev").cluster.put(secret | {"data": {"word": base64.b64encode(b"canary").decode()}})
+    return fake
+
+
+def test_a_clusters_secrets_are_skipped_only_on_request_and_if_it_is_unreachable(with_a_secret):
+    fake = with_a_secret
     assert all_secrets(fake.lab, skip_unreachable=True).secret == {b"canary"}
     fake.fleet.clusters.clear()
     assert all_secrets(fake.lab, skip_unreachable=True).secret == set()
     with pytest.raises(ForgeError):
         all_secrets(fake.lab)
+
+
+@pytest.mark.parametrize("edit", ["  unknown: 1\n", "  inputs: [{name: NEVER_SET, secret: true}]\n"])
+def test_a_terminal_masks_a_clusters_secrets_while_forge_yaml_cannot_be_loaded(with_a_secret, edit):
+    lab = with_a_secret.lab
+    properties = ", properties: {bot: '${env:NEVER_SET}'}"
+    with_a_secret.write(f"{HEAD}{edit}  clusters: [{{name: dev{properties}}}]\n")
+    assert reason_mask(lab, withholds=False)("dev", "cannot send canary") == "cannot send ***"
+    assert "is withheld" in reason_mask(lab, withholds=True)("dev", "cannot send canary")
 
 
 def test_a_password_in_a_services_rendered_variable_is_secret(tmp_path, brief_uptime):
