@@ -14,7 +14,7 @@ from tests.forge.spec.reading import problems
         ("  services: [{name: a, image: x, environment: {}}]\n", 'unknown key "environment"', 'Forge calls this "env"'),
         ("  services: [{name: a, image: x, env: ['A=1']}]\n", "expected a mapping, got a list", "write lines of `name: value`, no dashes"),
         ("  network: {zone: a}\n", 'unknown key "zone"', 'did you mean "dnsZone"?'),
-        ("  network: {xyz: a}\n", 'unknown key "xyz"', "available: crossCluster, dnsZone, linkImage, links, loadBalancer, subnet"),
+        ("  network: {xyz: a}\n", 'unknown key "xyz"', "available: crossCluster, dnsZone, linkImage, links, loadBalancer, name, subnet"),
         ("  stacks: {s: {steps: [{type: manifest, paht: a, path: .forge/a}]}}\n", 'unknown key "paht"', 'did you mean "path"?'),
         ("  services: [{name: a, image: x, restart: allways}]\n", '"allways" is not one of no, on-failure, always, unless-stopped', 'did you mean "always"?'),
         ("  services: [{name: a, image: x, restart: CANARY}]\n", "this is not one of no, on-failure, always, unless-stopped", ""),
