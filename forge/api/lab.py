@@ -261,7 +261,10 @@ class Lab:
         self._runner.interrupt()
 
     def status(self) -> LabStatus:
-        """Observe and probe every resource. `.ok` tells whether all are healthy and free of drift."""
+        """Observe and probe every resource. `.ok` tells whether all are healthy and free of drift.
+
+        Secrets in the reasons are not masked.
+        """
         with self._runner.reading() as options, self._timeline.connecting_for_forge():
             return status.status(self._lab, self._runner.note, options)
 
