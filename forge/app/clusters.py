@@ -15,6 +15,7 @@ from forge.errors import ForgeError, NotOurs, ToolMissing, UsageError
 from forge.frozen import Frozen
 from forge.host.kube import kubeconfig as private_kubeconfig
 from forge.host.kube import user_kubeconfig as files
+from forge.plan.clusters.kubeconfig_links import FOLDER as LINKED_KUBECONFIGS
 from forge.plan.clusters.kubeconfigs import (
     KubeconfigDocument,
     combine_kubeconfigs,
@@ -132,11 +133,21 @@ def merge(
 ) -> tuple[Path, tuple[str, ...]]:
     """Merge clusters into the user's kubeconfig until `down`; return its path and the added contexts.
 
-    Raises NotOurs FG0777 on a name conflict, or OperationFailed FG0778 or FG0786, without changing the file.
+    Raises NotOurs FG0777 on a name conflict or for a file of `spec.kubeconfigs`, or OperationFailed FG0778 or
+    FG0786, without changing the file.
     """
     found = _recorded_clusters(lab, request)
     owner, new = found.state.owner, _document(found, names, network=network)
     file = files.users_file(environ, Path.home()).absolute()
+    # A merge replaces the lab's entries, so a suite that uses this file would reach another cluster.
+    if file.resolve().parent == (lab.state_dir / LINKED_KUBECONFIGS).resolve():
+        raise NotOurs(
+            "FG0777",
+            f"cannot merge into {file}",
+            why="it is a file of spec.kubeconfigs, which holds the clusters that its entry lists",
+            hint="list the cluster there, or unset KUBECONFIG to merge into your own kubeconfig",
+            changed=False,
+        )
 
     def into(document: KubeconfigDocument) -> KubeconfigDocument:
         taken = conflicting_entries(document, new, owner)

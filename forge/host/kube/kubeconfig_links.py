@@ -4,7 +4,7 @@ import os
 import posixpath
 from pathlib import Path
 
-from forge.plan.clusters.kubeconfig_links import is_link_target
+from forge.plan.clusters.kubeconfig_links import is_link_target, target_name
 
 
 def locate(written: str, root: Path, state_dir: Path) -> Path:
@@ -23,7 +23,7 @@ def obstacle(path: Path, target: Path) -> tuple[str, str] | None:
     if path == locate("~/.kube/config", path, path):
         return (
             "it is your own kubeconfig",
-            "choose another path, or use `praxis-forge cluster kubeconfig --merge`",
+            "choose another path; for a suite that names this file, see `praxis-forge explain FG0798`",
         )
     try:
         path.lstat()
@@ -35,6 +35,11 @@ def obstacle(path: Path, target: Path) -> tuple[str, str] | None:
     if present == target or is_abandoned(path):
         return None
     if present is not None and is_link_target(present):
+        if present.name != target_name(path):  # `cp -a`, `mv` or git has brought the link here
+            return (
+                f"a copied or moved link to the lab in {present.parent.parent} is there",
+                "delete the link, which leaves that lab as it is",
+            )
         return (
             f"it belongs to the lab whose state is in {present.parent.parent}",
             "take that lab down; to run copies side by side, make the path and clusterPrefix inputs",

@@ -11,6 +11,7 @@ import pytest
 from forge.host.file_lists import Scope, list_files
 from forge.host.files import LabFiles
 from forge.plan.build_context.ignore import DockerIgnore
+from forge.plan.clusters.kubeconfig_links import FOLDER, target_name
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.released_forge import run_released
 from tests.forge.kit.runtime_labs import write_lab
@@ -81,6 +82,10 @@ def test_the_files_follow_the_clusters_from_up_to_down(project, tmp_path):
     assert not list(LabFiles(forge.folder, forge.folder / ".forge").tree("build", DockerIgnore(())))
     assert not list_files(forge.folder / "build", Scope.PROJECT, forge.folder / ".forge")
 
+    in_plain_shell = ForkedForge(forge.folder, {**forge.env, "KUBECONFIG": str(member)})
+    assert "spec.kubeconfigs" in said(in_plain_shell("cluster", "kubeconfig", "host", "--merge", check=8))
+    assert contexts(member) == (["kind-member"], "kind-member")
+
     identity = kubectl(both, "get", "namespace/kube-system", "-ojsonpath={.metadata.uid}")
     kubectl(both, "config", "set-cluster", "theirs", "--server=https://theirs.test")
     kubectl(both, "config", "use-context", "kind-member")
@@ -102,11 +107,20 @@ def test_the_files_follow_the_clusters_from_up_to_down(project, tmp_path):
     assert [path.name for path in forge.folder.rglob("*")] == ["build"]
 
 
+def copy_another_labs_link(path):
+    original = path.parent.with_name("original")
+    target = original / ".forge" / FOLDER / target_name(original / path.name)
+    target.parent.mkdir(parents=True)
+    target.touch()
+    path.symlink_to(target)
+
+
 @pytest.mark.parametrize(
     ("path", "make", "why"),
     [
         ("old", lambda path: path.write_text("mine"), "a file that Forge did not make"),
         ("old", lambda path: path.symlink_to("nowhere"), "a link that Forge did not make"),
+        ("old", copy_another_labs_link, "a copied or moved link"),
         ("old/config", lambda path: path.write_text("mine"), "Not a directory"),
         ("../.kube/config", Path.touch, "your own kubeconfig"),
     ],
