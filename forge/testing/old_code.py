@@ -106,14 +106,17 @@ class OldCodeGuard:
                 for migration in sorted(applied.missed_by(service)):
                     new.setdefault(migration, []).append(service.name)
         if self._accepts_migrations:
-            applied.accept({*scripts, *new})
+            # The flag may mean that an edited migration never ran, so its job must still run.
+            still_to_run = scripts & applied.left_to_jobs & appliers.keys()
+            applied.accept({*scripts, *new}, still_to_run)
+            new = {migration: names for migration, names in new.items() if migration in still_to_run}
             self._accepts_migrations = False  # a later edit is not what the user has seen
         else:
             old.scripts = sorted(scripts)
             old.gone = {name for name, digest in applied.digests(scripts).items() if not digest}
-            for migration, names in new.items():
-                for name in names:
-                    old.unapplied.setdefault(name, []).append(migration)
+        for migration, names in new.items():
+            for name in names:
+                old.unapplied.setdefault(name, []).append(migration)
         applied.save()
 
     def _uses(self, service: str) -> bool:

@@ -38,6 +38,7 @@ class _Entry(BaseModel, defer_build=True):
     Attributes:
         stores: The services that have started on this data, and so run no further init script.
         files, tried: The digest of each script that has run, or is being tried, by its path from the lab.
+        left_to_jobs: Those of them that only a server has started with. It may have applied them, or not.
         tried_at: When that start was asked for. It counts only if the service has started since.
         seen: By server, the scripts that were there at its last start, or that the user has accepted since.
     """
@@ -45,6 +46,7 @@ class _Entry(BaseModel, defer_build=True):
     stores: list[str] = []
     files: dict[str, str] = {}
     tried: dict[str, str] = {}
+    left_to_jobs: list[str] = []
     tried_at: float = 0.0
     seen: dict[str, list[str]] = {}
 
@@ -61,6 +63,7 @@ class AppliedScripts:
         shares_data = not suffix or self.databases or jobs.code.lab.load().protected_volumes
         self._part = "" if shares_data else str(suffix)
         self.files: dict[str, str] = {}
+        self.left_to_jobs: set[str] = set()
         self.started: set[str] = set()
         self.tried: dict[str, _Entry] = {}
         self._below = cache(self._migrations_below)
@@ -74,7 +77,8 @@ class AppliedScripts:
                 entry = _Entry.model_validate(stored)
                 self.files |= {path: digest for path, digest in entry.files.items() if digest}
                 self.started.update(entry.stores)
-                self.tried[name] = _Entry(tried=entry.tried, tried_at=entry.tried_at)
+                self.left_to_jobs.update(entry.files.keys() & entry.left_to_jobs)
+                self.tried[name] = entry.model_copy(update={"stores": [], "files": {}, "seen": {}})
                 self._seen |= entry.seen
         self.settle(jobs.observed)
 
@@ -96,6 +100,7 @@ class AppliedScripts:
     def settle(self, observed: Mapping[Key, Observed]) -> None:
         """Record what the starts that have succeeded were tried with. A failed migration may be corrected."""
         failed: set[str] = set()
+        applied: set[str] = set()
         succeeded: dict[str, str] = {}
         for name in list(self.tried):
             key = Key("service", name)
@@ -109,9 +114,13 @@ class AppliedScripts:
                 continue
             if live is None or has_succeeded(live) or live.phase not in (Phase.FAILED, Phase.BROKEN):
                 succeeded |= attempt.tried
+                applied |= attempt.tried.keys() - attempt.left_to_jobs
             elif self._code.spec.lifetimes.get(name) is not Lifetime.SERVER:
                 failed.update(attempt.tried)
-        self.files = {name: succeeded[name] for name in succeeded.keys() - failed} | self.files
+        self.left_to_jobs |= succeeded.keys() - self.files.keys()
+        failed &= self.left_to_jobs
+        self.files = {name: digest for name, digest in (succeeded | self.files).items() if name not in failed}
+        self.left_to_jobs -= applied | failed
 
     def _migrations_of(self, name: str) -> set[str]:
         """Return the migrations that a service sees, also in its image's build context."""
@@ -154,10 +163,13 @@ class AppliedScripts:
         return {self._code.name((self._code.root / path).resolve()) for path in paths}
 
     def applied_by(self, service: Service) -> set[str]:
-        """Return the migrations that a service's start records: those that no service of lower rank sees."""
+        """Return the migrations that a service's start applies: those that no service of lower rank sees."""
+        return self._unseen_below(self._rank(service.name), service)
+
+    def _unseen_below(self, rank: int, service: Service) -> set[str]:
         found = self.migrations(service.name)
         for other in self._code.spec.services:
-            if found and other.auto_start and self._rank(other.name) < self._rank(service.name):
+            if found and other.auto_start and self._rank(other.name) < rank:
                 found = found - self.migrations(other.name)
         return found
 
@@ -190,12 +202,15 @@ class AppliedScripts:
                 found[name] = git_files.blob_id(path) or f"{path.stat().st_size} bytes"
         return found
 
-    def note_attempt(self, service: Service, migrations: Collection[str], at: float) -> None:
-        """Save the new migrations that a start will try, so that a kill loses none. Raises FG0756."""
-        new = self.digests(set(migrations).difference(self.files))
+    def note_attempt(self, service: Service, at: float, unbuilt: Collection[str] = ()) -> None:
+        """Save the new migrations that a start may try, so that a kill loses none. Raises FG0756."""
+        # Unless another service lists their folder, a server may migrate as it starts, even beside a job.
+        possible = self._unseen_below(min(self._rank(service.name), 1), service).difference(unbuilt)
+        new = self.digests(possible - (self.files.keys() - self.left_to_jobs))
+        attempt = _Entry(tried=new, left_to_jobs=sorted(new.keys() - self.applied_by(service)), tried_at=at)
         if new:
-            self.save({service.name: _Entry(tried=new, tried_at=at)})
-        self.tried[service.name] = _Entry(tried=new, tried_at=at)
+            self.save({service.name: attempt})
+        self.tried[service.name] = attempt
 
     def note_start(self, service: Service, migrations: Collection[str], init: Mapping[str, str]) -> None:
         """Note a start that saw these scripts. An init script that fails does not run again either."""
@@ -231,7 +246,9 @@ class AppliedScripts:
         return changed
 
     def unrecorded(self, scripts: Collection[str]) -> set[str]:
-        return set(scripts).difference(self.files, *(one.tried for one in self.tried.values()))
+        """Return the scripts that the service which applies them has yet to start with."""
+        tried = [one.tried.keys() - one.left_to_jobs for one in self.tried.values()]
+        return set(scripts).difference(self.files.keys() - self.left_to_jobs, *tried)
 
     def missed_by(self, server: Service) -> set[str]:
         """Return the migrations that came after a server's last start, whoever has recorded them since."""
@@ -249,15 +266,19 @@ class AppliedScripts:
             self.files |= self.digests(self.unrecorded(found - self._all_init_scripts))
             self.save()
 
-    def accept(self, scripts: Collection[str]) -> None:
+    def accept(self, scripts: Collection[str], still_to_run: Collection[str]) -> None:
         """Record the scripts as they are now, and forget those that are gone."""
+        self.left_to_jobs = self.left_to_jobs.difference(scripts).union(still_to_run)
         self.files = {name: digest for name, digest in (self.files | self.digests(scripts)).items() if digest}
         self._seen = {server: sorted({*seen, *scripts}) for server, seen in self._seen.items()}
 
     def save(self, attempts: Mapping[str, _Entry] = {}) -> None:
         """Write the record to disk if it has changed. Raises OperationFailed FG0756."""
         entries = {name: one for name, one in {**self.tried, **attempts}.items() if one.tried}
-        entries[""] = _Entry(stores=sorted(self.started), files=self.files, seen=self._seen)
+        left = sorted(self.left_to_jobs)
+        entries[""] = _Entry(
+            stores=sorted(self.started), files=self.files, left_to_jobs=left, seen=self._seen
+        )
         own = {name: entry.model_dump() for name, entry in entries.items()}
         if own != self._stored.get(self._part) and (self.started or self._stored or attempts):
             stored = {"": self._stored.get("", {}), self._part: own}

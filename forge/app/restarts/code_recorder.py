@@ -67,7 +67,7 @@ class CodeRecorder:
             # With `--no-build`, the image lacks the latest edits.
             unbuilt = {self._code.name(path) for path, one in baseline.built_from.items() if one == _OLDER}
             init = self._applied.digests(self._applied.init_scripts(service))
-            self._applied.note_attempt(service, self._applied.applied_by(service) - unbuilt, began)
+            self._applied.note_attempt(service, began, unbuilt)
         live = None
         try:
             yield

@@ -221,7 +221,7 @@ def test_a_killed_up_has_recorded_a_migration_only_if_the_job_started(project, h
     else:
         prepared = up.plan(project.lab, project.listener.note, project.request)
         migrate = prepared.jobs.services["migrate"]
-        AppliedScripts(prepared.jobs).note_attempt(migrate, ["migrations/0002.sql"], time.time())
+        AppliedScripts(prepared.jobs).note_attempt(migrate, time.time())
         at_the_kill.append(record.read_text())
     record.write_text(at_the_kill[-1])
     project.edit("migrations/0002.sql", "again")
@@ -245,14 +245,21 @@ def test_the_flag_accepts_a_migration_that_was_applied_by_hand(project):
 
 
 @pytest.mark.parametrize(
-    ("job", "result"), [({}, "ask setup"), ({"autoStart": False}, RESET)], ids=["job", "on demand"]
+    ("job", "results"),
+    [
+        ({"restartOnChange": []}, (RESET, "ask setup")),
+        ({"restartOnChange": ["."]}, (RESET, "setup")),
+        ({"restartOnChange": ["migrations"]}, ("setup", "")),
+        ({"autoStart": False}, (RESET, "")),
+    ],
+    ids=str,
 )
-def test_a_server_does_not_record_what_is_left_to_a_job(project, job, result):
+def test_a_server_may_have_applied_a_migration_unless_a_job_lists_the_folder(project, job, results):
     project.start(web=RELOADER, setup=PROJECT | JOB | job)
     project.edit("migrations/0002.sql")
     project.start_again("web")
     project.edit("migrations/0002.sql", "again")
-    assert project.test() == result
+    assert (project.test(), project.test(accepts_migrations=True)) == results
 
 
 @pytest.mark.parametrize("job", [{"job": True}, {"job": None}], ids=["declared", "undeclared"])

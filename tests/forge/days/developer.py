@@ -8,7 +8,7 @@ The right answers:
 - The developer runs each printed command as it stands, and none of them repeats the seed.
 - Tests never change the developer's data, and a lab that they start never shows it to them.
 - Once those settings are pasted and their questions answered, an edit of a test or of the README stops nothing.
-- Tests ask for a reset only if the store holds a migration that the files no longer have.
+- Tests ask for a reset only if the store holds, or `up` has seen, a migration that the files no longer have.
 """
 
 # ruff: noqa: T201 - pytest shows the printed history when a seed fails
@@ -47,6 +47,8 @@ class Developer:
         self.rows = None
         """The developer's rows, or None while there is no volume."""
         self.may_stop = self.has_edited = False
+        self.seen_by_up = set()
+        """The migrations that a server may have applied since the last test, for all that Forge knows."""
         self.count = 0
         self.settings = {"lab": forge.folder.name, "greeting": "0", "flavour": "0", "pasted": {}}
         self.settings |= {"ignored": [], "has_job": self.dice.random() < 0.5}
@@ -167,6 +169,7 @@ class Developer:
 
     def up(self):
         self.run("up", "--wait")
+        self.seen_by_up.update((name, self.read(name)) for name in self.migrations())
         assert self.tables()["rows"] == (self.rows or []), "the developer's rows have changed"
         self.rows = self.tables(rows=[*(self.rows or []), self.count], carts=[self.count])["rows"]
         if self.lab is not Lab.OWN:
@@ -244,7 +247,7 @@ class Developer:
             assert not is_new, "a fresh lab is refused"
             assert self.may_stop, "an edit of a test or a document stops tests"
             if RESET in output:
-                ran = before["schema"].items()
+                ran = self.seen_by_up.union(before["schema"].items())
                 assert any(self.read(name) != text for name, text in ran), "a reset is asked for in vain"
             # A developer who pastes the settings tries again at once, and may then be told of a command.
             if "- name: web" in output and self.dice.random() < 0.5:
@@ -260,6 +263,7 @@ class Developer:
         if not is_new:
             self.may_stop = False
             if self.lab is Lab.OWN:
+                self.seen_by_up.clear()
                 assert self.tables()["rows"] == self.rows, "the printed command has changed the rows"
 
     def paste(self, error):
