@@ -122,7 +122,13 @@ def as_sent(prices: Prices, name: str) -> Prices:
         return prices
     if bills_by_name(prices.vendor, name):
         if prices.prefers_listing:
-            return Prices(prices.model, listed_as=name, vendor=prices.vendor, is_regional=prices.is_regional)
+            return Prices(
+                prices.model,
+                listed_as=name,
+                vendor=prices.vendor,
+                is_regional=prices.is_regional,
+                is_regional_vertex=prices.is_regional_vertex,
+            )
         return structs.replace(prices, listed_as=name)
     # `listed_as` keeps a gateway from looking up the client's name, which may be another model's.
     listed_as = prices.listed_as or (name if _is_looked_up(prices) else None)
@@ -133,7 +139,8 @@ def listing_of(prices: Prices) -> Listing | None:
     """Return the entry that completes a model's declared *prices*, or None if none does."""
     if prices.is_free or not (prices.listed_as or _is_looked_up(prices)):
         return None
-    return find_listing(prices.vendor, [prices.listed_as or prices.model], is_regional=prices.is_regional)
+    is_regional = prices.is_regional or prices.is_regional_vertex
+    return find_listing(prices.vendor, [prices.listed_as or prices.model], is_regional=is_regional)
 
 
 def _is_looked_up(prices: Prices) -> bool:

@@ -22,7 +22,9 @@ class Prices(Struct, frozen=True, omit_defaults=True):
     Attributes:
         vendor: The ID in `genai-prices` of the vendor at the provider's endpoint, whose rates complete them.
         prefers_listing: True if they apply only where the vendor does not list the model.
-        is_regional: True at a regional host of OpenAI or Vertex, where listed rates may be higher.
+        is_regional: True at a regional host of OpenAI, where listed rates may be higher.
+        is_regional_vertex: The same at Vertex. It is a field of its own, because 0.15.0 applies OpenAI's
+            markup to every model that has `is_regional`.
     """
 
     model: _Name
@@ -35,6 +37,7 @@ class Prices(Struct, frozen=True, omit_defaults=True):
     vendor: _Name = ""
     prefers_listing: bool = False
     is_regional: bool = False
+    is_regional_vertex: bool = False
 
     @property
     def is_typed(self) -> bool:

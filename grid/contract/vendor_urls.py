@@ -52,8 +52,13 @@ def is_vendors_api(url: str) -> bool:
 
 
 def is_regional(url: str) -> bool:
-    """Return whether *url* is at a regional host of OpenAI or Vertex, such as eu.api.openai.com."""
-    return re.match(f"https?://({_REGIONAL_OPENAI}|{_REGIONAL_VERTEX})", url) is not None
+    """Return whether *url* is at a regional host of OpenAI, such as eu.api.openai.com."""
+    return re.match(f"https?://{_REGIONAL_OPENAI}", url) is not None
+
+
+def is_regional_vertex(url: str) -> bool:
+    """Return whether *url* is at a regional host of Vertex, such as aiplatform.eu.rep.googleapis.com."""
+    return re.match(f"https?://{_REGIONAL_VERTEX}", url) is not None
 
 
 @lru_cache(maxsize=1024)

@@ -7,7 +7,7 @@ from msgspec import structs
 
 from grid.contract.listings import as_sent, lacks_cache_price, listing_of
 from grid.contract.spending import OTHER_MODELS, Prices, prices_of
-from grid.contract.vendor_urls import is_regional, vendor_id
+from grid.contract.vendor_urls import is_regional, is_regional_vertex, vendor_id
 from grid.crd.provider import InferenceProvider, ModelPrices
 
 
@@ -35,7 +35,13 @@ def declared_prices(provider: InferenceProvider) -> tuple[Prices, ...]:
 
 def _prices(model: str, stated: ModelPrices, endpoint: str) -> Prices:
     typed = stated.model_dump(include=set(ModelPrices.model_fields), by_alias=False)
-    return Prices(model, **typed, vendor=vendor_id(endpoint), is_regional=is_regional(endpoint))
+    return Prices(
+        model,
+        **typed,
+        vendor=vendor_id(endpoint),
+        is_regional=is_regional(endpoint),
+        is_regional_vertex=is_regional_vertex(endpoint),
+    )
 
 
 def missing_cache_price(provider: InferenceProvider, model: str, sent: str) -> str:

@@ -26,7 +26,7 @@ from edge.wire.pool import Cluster
 from grid.contract.listings import AZURE, as_sent, bills_by_name, listing_of
 from grid.contract.spending import BackendSpending, Prices
 from grid.contract.topology import Upstream
-from grid.contract.vendor_urls import is_regional, vendor_id
+from grid.contract.vendor_urls import is_regional, is_regional_vertex, vendor_id
 
 _NAMES_TO_REMEMBER: Final = 32
 
@@ -175,7 +175,9 @@ def find_prices(
         )
         raise FilterConfigError(why, *path)
     typed: dict[str, Any] = {f"{name}_price": usd for name, usd in spending.typed_prices.items()}
-    unlisted = Prices(entry.model, **typed, is_regional=is_regional(url))
+    unlisted = Prices(
+        entry.model, **typed, is_regional=is_regional(url), is_regional_vertex=is_regional_vertex(url)
+    )
     readings = []
     for seller in _sellers(entry, vendor):
         readings += [structs.replace(unlisted, vendor=seller, listed_as=name) for name in names]

@@ -68,6 +68,7 @@ def test_a_models_own_prices_come_first_and_discovery_counts_as_several_models()
 
 
 REGIONAL = "https://eu.api.openai.com/v1"
+VERTEX = "https://aiplatform.eu.rep.googleapis.com/v1"
 LISTED_AS_PRO = {"listedAs": "gpt-5-pro"}
 
 
@@ -85,6 +86,7 @@ LISTED_AS_PRO = {"listedAs": "gpt-5-pro"}
         pytest.param(REGIONAL, {}, "gpt-5.4", (2.75, 16.5, 0.275), id="a regional host costs more"),
         pytest.param(REGIONAL, TYPED, "gpt-5.4", (1, 2, 0.275), id="but for typed prices"),
         pytest.param(REGIONAL, {}, "gpt-4.1-mini", MINI, id="and older models"),
+        pytest.param(VERTEX, {}, "claude-haiku-4-5", (1.1, 5.5, 0.11), id="so does one of Vertex"),
     ],
 )
 def test_a_renamed_model_is_priced_by_the_name_that_is_sent(where, endpoint, spending, sent, rates):
