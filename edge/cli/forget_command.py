@@ -29,7 +29,7 @@ def forget_gateway(args: argparse.Namespace, config: Path) -> int:
 
 async def _forget(shared: SharedKeys, gateway: str) -> str:
     try:
-        await shared.sync(is_new=awaits_first_sync(shared.file))
+        await shared.sync(is_new=awaits_first_sync(shared.file), sends_keys=False)
         document = shared.limits.known.documents.get(gateway)
         if document is None or document.limits == NO_LIMITS:
             raise KeysUnchanged(
@@ -42,7 +42,7 @@ async def _forget(shared: SharedKeys, gateway: str) -> str:
                 f"file, or stop the gateway and repeat this after {_RUNNING_S} s"
             )
         await shared.send_documents([forgotten(document)])
-        await shared.sync()
+        await shared.sync(sends_keys=False)
     except StoreFailure as error:
         raise KeysUnchanged(f"the store cannot be reached ({error.describe()}): repeat this later") from None
     finally:

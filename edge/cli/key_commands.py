@@ -38,12 +38,14 @@ class _Outcome(NamedTuple):
         warnings: Messages for the user about a merge that worked.
         has_other_secret: True if some gateway signs its key records with a different `keys_secret_file`, and
             so ignores this gateway's records.
+        has_kept_keys: True if new keys were not sent, because no gateway has published the file's limits.
     """
 
     is_shared: bool
     failure: str = ""
     warnings: tuple[str, ...] = ()
     has_other_secret: bool = False
+    has_kept_keys: bool = False
 
 
 def edit_keys(args: argparse.Namespace, config: Path) -> int:
@@ -76,7 +78,9 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
     sys.stderr.write(f"Added the key's hash to {file}. The key itself cannot be shown again.\n")
     if args.users_from is not None:
         sys.stderr.write(f"The header's name is in {users_file(file)}. Keep that file beside the key file.\n")
-    outcome = _share(file, configs, is_new=is_new)
+    outcome = _share(file, configs, is_new=is_new, sends_keys=True)
+    if outcome.has_kept_keys:
+        _warn("other gateways get this key, with its limits, once this gateway has loaded its current file")
     if outcome.has_other_secret:
         _warn("a gateway with another store.keys_secret_file will not get this key")
     failure = outcome.failure
@@ -141,12 +145,16 @@ def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> 
     return 1 if is_unread else 0
 
 
-def _share(file: Path, configs: tuple[Path, ...], *, is_new: bool = False) -> _Outcome:
+def _share(
+    file: Path, configs: tuple[Path, ...], *, is_new: bool = False, sends_keys: bool = False
+) -> _Outcome:
     """Merge the key file with the store, if one of the configuration files *configs* shares it.
 
     *is_new* says that the key file has never been synced. If the store then has only records signed with
     another secret, nothing is sent, because the file's gateway would later mistake its own records for the
     shared keys. A failure is returned in the outcome instead of being raised.
+
+    New keys are sent only with *sends_keys*, and only if the other gateways have the file's limits.
     """
     try:
         for config in configs:
@@ -154,20 +162,32 @@ def _share(file: Path, configs: tuple[Path, ...], *, is_new: bool = False) -> _O
             if plan is not None:
                 import asyncio
 
-                return asyncio.run(_sync(plan, file, is_new=is_new))
+                return asyncio.run(_sync(plan, file, config, is_new=is_new, sends_keys=sends_keys))
     except KeysUnchanged as error:
         return _Outcome(is_shared=True, failure=f"the store was not updated ({error})")
     return _Outcome(is_shared=False)
 
 
-async def _sync(plan: StorePlan, file: Path, *, is_new: bool) -> _Outcome:
+async def _sync(plan: StorePlan, file: Path, config: Path, *, is_new: bool, sends_keys: bool) -> _Outcome:
     from edge.keys.sharing import SharedKeys  # imports redis-py, which is slow
     from edge.store.connection import StoreFailure
 
     shared = SharedKeys(plan, file)
     try:
-        warnings = tuple(await shared.sync(is_new=is_new))
-        return _Outcome(is_shared=True, warnings=warnings, has_other_secret=shared.has_other_secret)
+        warnings = tuple(await shared.sync(is_new=is_new, sends_keys=False))  # also fetches the documents
+        has_kept_keys = False
+        if sends_keys:
+            from edge.cli.published_limits import are_limits_published  # imports most of the gateway
+
+            has_kept_keys = not are_limits_published(config, file)
+            if not has_kept_keys:
+                await shared.sync()
+        return _Outcome(
+            is_shared=True,
+            warnings=warnings,
+            has_other_secret=shared.has_other_secret,
+            has_kept_keys=has_kept_keys,
+        )
     except StoreFailure as error:
         return _Outcome(is_shared=True, failure=f"the store cannot be reached ({error.describe()})")
     finally:

@@ -36,11 +36,13 @@ class SharedLimits:
     Attributes:
         known: The cache as last written or read.
         own_id: The ID under which *author* publishes; empty for a command, which only passes documents on.
+        is_behind: True if, at the last merge, the author's file had an edit that it had not loaded.
     """
 
     def __init__(self, keys_file: Path, author: Author | None) -> None:
         self.known = Known()
         self.own_id = ""
+        self.is_behind = False
         self._keys_file = keys_file
         self._author = author
 
@@ -59,7 +61,9 @@ class SharedLimits:
         if not id_file.exists():
             replace_like(id_file, cache.new_seed(), like=self._keys_file)
         first_id = cache.first_id(self._keys_file, author.file)
-        if author.is_current():  # checked under the lock, so a newer file's document cannot come in between
+        # Checked under the lock, so a newer file's document cannot come in between.
+        self.is_behind = not author.is_current()
+        if not self.is_behind:
             source = f"{socket.gethostname()}:{author.file.absolute()}"
             known = documents.publish(known, first_id, source, author.limits)
         self.own_id = known.current_id(first_id)

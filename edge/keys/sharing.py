@@ -109,8 +109,11 @@ class SharedKeys:
         """
         return await self._call(("EVAL", _STAMP, 1, self._key))
 
-    async def sync(self, *, is_new: bool = False) -> list[str]:
+    async def sync(self, *, is_new: bool = False, sends_keys: bool = True) -> list[str]:
         """Merge limits, keys and revocations between the file and the store, and return warnings.
+
+        New keys stay here without *sends_keys*, and while the gateway has not loaded an edit of its file,
+        which may have their limits.
 
         If the gateway *is_new* and can verify none of the store's keys or revocations, this raises
         OtherSecret.
@@ -149,7 +152,8 @@ class SharedKeys:
         known = {key.sha256: key for key in stored.keys}
         for key in keys:
             if key.sha256 not in known:
-                missing.append(f"key {json.dumps(key.model_dump(exclude_none=True), sort_keys=True)}")
+                if sends_keys and not self.limits.is_behind:
+                    missing.append(f"key {json.dumps(key.model_dump(exclude_none=True), sort_keys=True)}")
             elif key != known[key.sha256]:
                 warnings.append(f"key {key.id} has other settings at other gateways: revoke and replace it")
         in_force = {key.sha256: key for key in keys}

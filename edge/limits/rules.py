@@ -2,7 +2,18 @@
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from edge.config.limits import NO_LIMITS, QUOTA_UNITS, Limits, Setting, Value, quota_setting, strictest
+from edge.config.limits import (
+    EGRESS,
+    MODELS,
+    NO_LIMITS,
+    QUOTA_UNITS,
+    REGIONS,
+    Limits,
+    Setting,
+    Value,
+    quota_setting,
+    strictest,
+)
 
 
 def inherit(own: Limits, peers: Sequence[Limits]) -> Limits:
@@ -44,6 +55,27 @@ def for_listener(inherited: Limits, listener: Limits, own: Limits) -> Limits:
     spared = own.settings.keys() - listener.settings.keys()
     settings = {name: setting for name, setting in inherited.settings.items() if name not in spared}
     return _with_quotas(settings, inherited.quotas)
+
+
+def narrowed_tenants(own: Limits, before: Limits, after: Limits) -> set[str]:
+    """Return the tenants whom the inherited limits *after* restrict more than *own* and those from *before*.
+
+    A key's regions, egress rule and grants cover the people behind it, who are returned as `NAME/`.
+    """
+    in_force = combine([own, before])
+    narrowed = set()
+    for name, new in after.settings.items():
+        old = in_force.get(name)
+        covers_people = name in (REGIONS, EGRESS, MODELS)
+        for tenant, limit in new.tenants.items():
+            if limit is None or limit == before.get(name).tenants.get(tenant):
+                continue
+            allowed = old.of_person(name, tenant) if covers_people and "/" in tenant else old.of(tenant)
+            if strictest(name, allowed, limit) != allowed:
+                narrowed.add(tenant)
+                if covers_people:
+                    narrowed.add(f"{tenant}/")
+    return narrowed
 
 
 def without_defaults(own: Limits, own_defaults: Collection[str]) -> Limits:

@@ -35,9 +35,24 @@ def stated_limits(loaded: LoadedConfig) -> dict[str, Limits]:
     return stated
 
 
-def _limits_of(filter_id: str, entry: FilterEntry, loaded: LoadedConfig) -> Limits:
+def check_limit_options(loaded: LoadedConfig) -> None:
+    """Raise ValidationError if a filter that can state limits has invalid options."""
+    for chain in loaded.gateway.filter_chains:
+        for entry in chain.filters:
+            model = _options_model(entry)
+            if model is not None:
+                model.model_validate(entry.options, context=loaded.load_context)
+
+
+def _options_model(
+    entry: FilterEntry,
+) -> type[RouteOptions | GrantOptions | QuotaOptions | UsageOptions] | None:
     kind = FILTERS.get(entry.filter)
-    model = next((each for each in _WITH_LIMITS if kind is not None and kind.config is each), None)
+    return next((each for each in _WITH_LIMITS if kind is not None and kind.config is each), None)
+
+
+def _limits_of(filter_id: str, entry: FilterEntry, loaded: LoadedConfig) -> Limits:
+    model = _options_model(entry)
     if model is None:
         return NO_LIMITS
     try:

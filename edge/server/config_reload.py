@@ -3,7 +3,7 @@
 Directories are watched, because editors and the kubelet replace a file or its `..data` symlink. Events are
 debounced and contents compared by digest, so a no-op change triggers no rebuild. An invalid configuration is
 logged and counted once, and retried when one of its files changes. The active one stays unchanged, except
-that API keys removed from the files are revoked.
+that API keys removed from the files are revoked, and tenants with new inherited limits are suspended.
 """
 
 import asyncio
@@ -18,8 +18,10 @@ from watchfiles import awatch
 
 from edge.cancellation import TaskCancelled
 from edge.config.problems import ConfigRejected
+from edge.filters.secret_reader import FilterConfigError
 from edge.server.key_revocation import removed_keys
 from edge.server.runtime_config import RuntimeConfig, digest
+from edge.server.tenant_suspension import suspend, tenants_to_suspend
 from grid.telemetry.metrics import Counter
 
 log = logging.getLogger("edge.reload")
@@ -56,6 +58,7 @@ class ConfigReloader:
     loaded_at: when the active configuration was loaded, in Unix seconds.
     last_rejection: the first problem of the last rejected configuration.
     on_revoke: receives the API key digests that a rejected reload revokes, by filter ID.
+    on_suspend: receives the tenants that a rejected reload suspends, by listener.
     """
 
     config: RuntimeConfig
@@ -68,8 +71,10 @@ class ConfigReloader:
     last_rejection: str | None = None
     requested: asyncio.Event = field(default_factory=asyncio.Event)
     on_revoke: Callable[[dict[str, set[bytes]]], None] | None = None
+    on_suspend: Callable[[dict[str, set[str]]], None] | None = None
+    _suspended: dict[str, set[str]] = field(default_factory=dict)
     _rejected: RejectedReload = RejectedReload()
-    _has_revoked: bool = False  # then even the original files need a rebuild, to restore their keys
+    _has_revoked: bool = False  # then even the original files need a rebuild, to restore keys and tenants
     _deleted: frozenset[Path] = frozenset()
 
     def is_rejected(self) -> bool:
@@ -146,6 +151,7 @@ class ConfigReloader:
             )
             return False
         self.config, self._rejected, self._has_revoked = config, RejectedReload(), False
+        self._suspended = {}
         self.loaded_at = self.wall()
         self.counter.add("applied")
         if not config.digest:
@@ -166,6 +172,24 @@ class ConfigReloader:
             self._has_revoked = True
             log.warning("API keys revoked", extra={"filter": auth.filter_id, "count": len(digests)})
 
+    async def _suspend_tenants(self) -> None:
+        try:
+            suspended = await asyncio.to_thread(tenants_to_suspend, self.config)
+        except FilterConfigError:  # the rejection names the damaged file
+            return
+        except Exception:  # as in reload: no file may stop the gateway
+            log.exception("checking for new inherited limits failed")
+            return
+        if suspended == self._suspended:
+            return
+        self._suspended, self._has_revoked = suspended, True
+        if self.on_suspend is not None:
+            self.on_suspend(suspended)
+        suspend(self.config, suspended)
+        if suspended:
+            note = "other gateways have new limits for them, which load once the configuration is fixed"
+            log.warning("tenants suspended", extra={"note": note})
+
     async def _reject(self, rejection: RejectedReload) -> None:
         """Record a rejected reload, and revoke the API keys that were removed from the files on disk.
 
@@ -173,6 +197,7 @@ class ConfigReloader:
         same way as before.
         """
         await self._revoke_removed_keys()
+        await self._suspend_tenants()
         before, watched_before = self._rejected, self._files
         self._rejected = rejection
         if self._files != watched_before:  # the digest covered other files, so check again

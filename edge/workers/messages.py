@@ -30,6 +30,12 @@ class Revoke(Struct, tag=True):
     keys: dict[str, set[bytes]]
 
 
+class Suspend(Struct, tag=True):
+    """Tells a worker to refuse exactly these tenants, given by listener."""
+
+    tenants: dict[str, set[str]]
+
+
 class OfferOverlay(Struct, tag=True):
     """Gives a worker the content of an overlay file, as the supervisor read it."""
 
@@ -59,7 +65,7 @@ class TakeUsage(Struct, tag=True):
     """Asks a worker for the usage that it has counted since the last TakeUsage."""
 
 
-Change = Prepare | Commit | Revoke | OfferOverlay | Stop
+Change = Prepare | Commit | Revoke | Suspend | OfferOverlay | Stop
 """The commands that a worker queues and runs one at a time, in order, since they may take time.
 
 The worker answers the supervisor's other commands, such as GetState, at once.

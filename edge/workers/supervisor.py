@@ -91,7 +91,14 @@ class Supervisor:
         self._status_tls = self.config.status_tls
         reloads = self.process.metrics.reloads
         reloader = ConfigReloader(
-            self.config, self._build, self._apply, reloads, time.time, time.time(), on_revoke=self._revoke
+            self.config,
+            self._build,
+            self._apply,
+            reloads,
+            time.time,
+            time.time(),
+            on_revoke=self._revoke,
+            on_suspend=self._suspend,
         )
         self.process.metrics.is_config_rejected = reloader.is_rejected
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -219,6 +226,9 @@ class Supervisor:
 
     def _revoke(self, keys: dict[str, set[bytes]]) -> None:
         self.pool.send(messages.Revoke(keys))
+
+    def _suspend(self, tenants: dict[str, set[str]]) -> None:
+        self.pool.send(messages.Suspend(tenants))
 
     def _offer_overlay(self, file: OverlayFile, now: float) -> ReloadOutcome:
         """Reload an overlay file in the supervisor, send new content to the workers, and return the outcome.

@@ -18,6 +18,7 @@ from edge.overlay_reload import count_reload
 from edge.server.key_revocation import api_key_filters
 from edge.server.lifecycle import Server
 from edge.server.runtime_config import RuntimeConfig
+from edge.server.tenant_suspension import suspend
 from edge.workers import channel, messages
 from edge.workers.channel import ChannelEnd
 from edge.workers.merge import to_families
@@ -108,6 +109,8 @@ class SupervisorLink:
             case messages.Revoke():
                 for filter_id, auth in api_key_filters(active).items():
                     auth.revoke(change.keys.get(filter_id, ()))
+            case messages.Suspend():
+                suspend(active, change.tenants)
             case messages.OfferOverlay():
                 for file in overlay_files(active.chains):
                     if str(file.path) == change.path:

@@ -19,6 +19,7 @@ from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, FailureLim
 from edge.filters.api_key_auth.people import person_tenant, read_user_headers, users_file
 from edge.filters.context import FilterContext
 from edge.filters.secret_reader import FilterConfigError, SecretReader
+from edge.filters.suspended_tenants import refuse_if_suspended
 from edge.filters.token_bucket import TokenBuckets, address_key, token_buckets
 
 _AUTHORIZATION: Final = b"authorization"
@@ -53,6 +54,7 @@ class ApiKeyAuth(_FilterMetadata):
     limits: (expiry in Unix seconds, allowed models) by key digest, for the keys that have either limit.
     user_headers: the header that names the person, by the digest of each key that several people use.
     known: bounded cache of (tenant, key, digest) by valid header value, dropped on reload.
+    suspended: the tenants whose new limits a rejected reload could not load.
     """
 
     tenants: dict[bytes, str]
@@ -69,6 +71,7 @@ class ApiKeyAuth(_FilterMetadata):
     file: str | None = None
     user_headers: dict[bytes, bytes] = field(default_factory=dict)
     known: dict[bytes, tuple[str, bytes, bytes]] = field(default_factory=dict)
+    suspended: set[str] = field(default_factory=set)
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ApiKeyAuth:
@@ -120,6 +123,10 @@ class ApiKeyAuth(_FilterMetadata):
         _strip_key(fields, key)
         if self.user_headers and digest in self.user_headers:
             refusal = _name_person(exchange, tenant, self.user_headers[digest])
+            if refusal is not None:
+                return refusal
+        if self.suspended:
+            refusal = refuse_if_suspended(exchange, self.suspended)
             if refusal is not None:
                 return refusal
         return self._apply_limits(exchange, digest) if self.limits else None

@@ -16,6 +16,7 @@ from edge.filters.jwt_auth.keys import MAX_BYTES, SigningKeys, read_key_set
 from edge.filters.jwt_auth.options import Options
 from edge.filters.jwt_auth.tokens import Accepted, Issuer, Refused, TokenVerifier
 from edge.filters.secret_reader import FilterConfigError, SecretReader
+from edge.filters.suspended_tenants import refuse_if_suspended
 from edge.telemetry.jwt_refusals import JwtRefusal
 from grid.telemetry.metrics import Counter
 
@@ -42,6 +43,7 @@ class JwtAuth(_FilterMetadata):
 
     retried: the request that has just waited for signing keys, and whether fresh keys arrived.
     explained: the issuers whose unverified addresses have been logged.
+    suspended: the tenants whose new limits a rejected reload could not load.
     """
 
     options: Options
@@ -54,6 +56,7 @@ class JwtAuth(_FilterMetadata):
     verified: dict[bytes, Accepted] = field(default_factory=dict)
     retried: dict[Exchange, bool] = field(default_factory=dict)
     explained: set[str] = field(default_factory=set)
+    suspended: set[str] = field(default_factory=set)
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> JwtAuth:
@@ -109,7 +112,7 @@ class JwtAuth(_FilterMetadata):
             name for name, value in fields.items() if name == b"x-api-key" or value.find(token) >= 0
         ]:
             del fields[name]
-        return None
+        return refuse_if_suspended(exchange, self.suspended) if self.suspended else None
 
     def on_recheck(self, exchange: Exchange) -> Response | None:
         token = exchange.token

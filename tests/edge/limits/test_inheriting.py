@@ -192,6 +192,46 @@ async def test_a_removed_key_is_reported_until_it_is_revoked(service):
         assert (await gateway.statuses(1), (await report(gateway))["problems"]) == ([401], [])
 
 
+def edit_route(gateway, **options):
+    config = json.loads(gateway.edge.file.read_text())
+    config["filter_chains"][0]["filters"][2] = route(**options)
+    gateway.edge.file.write_text(json.dumps(config))
+
+
+@pytest.mark.long
+async def test_a_rejected_file_lets_nobody_past_a_new_entry(service, capfd):
+    first, second = await service.start("first", route()), await service.start("second", route())
+
+    async def create(*words):
+        assert await command(first, "key", "create", *words) == 0
+        return capfd.readouterr().out.strip()
+
+    async def ask(key, *people):
+        await sync(first)
+        await sync(second)
+        headers = [{"Authorization": f"Bearer {key}", HEADER: person} for person in people]
+        replies = [await second.client.post("/v1/chat/completions", headers=h, json=chat()) for h in headers]
+        return [reply.status_code for reply in replies]
+
+    webui = await create("webui", "--users-from", HEADER)
+    assert await ask(webui, "eu", "us") == [200, 200]
+
+    edit_route(second, typo=1)
+    regions = {"webui/eu": ["eu"], "webui/us": ["us"], "anna@example.com": ["eu"]}
+    edit_route(first, tenant_regions=regions)
+    assert await ask(webui, "eu", "us", "other") == [503, 503, 200]
+    assert await statuses(second) == [200, 503, 200]
+    edit_route(second)
+    assert await ask(webui, "eu", "us", "other") == [503, 200, 200]
+
+    regions["new"] = ["eu"]
+    edit_route(first, tenant_regions=regions, typo=1)
+    new = await create("new")
+    assert await ask(new, "anyone") == [401]
+    edit_route(first, tenant_regions=regions)
+    assert await ask(new, "anyone") == [503]
+
+
 async def test_each_person_behind_a_key_has_a_budget_and_the_keys_restrictions(service, capfd):
     budgets = {"usd_per_month": {"default": 1, "webui/boss@example.com": 2}}
     capped = USAGE | {"upstreams": [USAGE["upstreams"][0] | {"spending": PRICE | {"usd_per_month": 100}}]}
