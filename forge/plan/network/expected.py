@@ -2,10 +2,13 @@
 
 import re
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from forge.frozen import Frozen
 from forge.plan.values import Condition, Desired, Key
-from forge.spec.services import Service
+
+if TYPE_CHECKING:  # slow to import, and `logs` needs no schema
+    from forge.spec.services import Service
 
 _RUNS_AN_ENGINE = re.compile(r"(?:^|[\s;&|(/'\"])(?:docker|podman)(?:-compose)?\s")
 
