@@ -27,6 +27,8 @@ EXEMPT = {
     "app/faults/pod_network.py:_apply": "a fault's firewall rules",
     "app/faults/pod_network.py:restore": "a fault's firewall rules",
     "app/clusters.py:unmerge": "Forge's own list of merged kubeconfigs",
+    "app/kubeconfig_files.py:_remove": "Forge's own link and file, after others' entries are saved",
+    "app/kubeconfig_files.py:remove_abandoned": "Forge's own link to a file that is gone",
     "app/environments.py:remove_orphans": "`gc`, which has no plan",
     "app/state_cleanup.py:delete_state": "Forge's own files, at the end of `down`",
     "app/reconcile/failure_log.py:save_failures": "Forge's own copy of an earlier error",

@@ -271,8 +271,16 @@ def _empty(lab: FakeLab) -> None:
 
 
 def test_a_cancelled_run_saves_state_and_the_next_resumes(lab: FakeLab) -> None:
-    lab.machine.after = lambda name: lab.cancel.set() if name == "create_service db" else None
+    real_clock, frozen_at = lab.machine.now, lab.machine.now()
+
+    def cancel_before_db_is_healthy(mutation: str) -> None:
+        if mutation == "create_service db":
+            lab.machine.now = lambda: frozen_at
+            lab.cancel.set()
+
+    lab.machine.after = cancel_before_db_is_healthy
     _, outcome = lab.up()
+    lab.machine.now = real_clock
     assert outcome.cancelled
     assert _state(lab).last_operation.outcome == "interrupted"
     assert lab.running() == {"db"}

@@ -183,8 +183,9 @@ def own_site(signals, *providers):
 
 
 def test_a_provider_gateway_prefers_a_busy_provider_to_a_draining_one():
-    draining = provider("a", metricsConfig={}, trafficPolicy={"drain": "existingOnly"})
-    world = own_site(FULL["signals"], draining, provider("b", metricsConfig={}))
+    shared = {"metricsConfig": {}, "routingClusterRef": f"gateway-{EAST}"}
+    draining = provider("a", **shared, trafficPolicy={"drain": "existingOnly"})
+    world = own_site(FULL["signals"], draining, provider("b", **shared))
     (topology,) = world.topologies.values()
     assert [each.cluster for each in parse_topology(topology.data["topology.json"].encode()).routes] == [
         "backend-b"
