@@ -136,6 +136,8 @@ def _compile(root: Path, folder: Path, patterns: list[str]) -> list[tuple[Path, 
     for package in ("edge", "grid", "forge"):
         ignored = shutil.ignore_patterns("*.so", "__pycache__")
         shutil.copytree(root / package, source / package, ignore=ignored)
+    for module in root.glob("praxis_*.py"):
+        shutil.copy(module, source)
     before = Path.cwd()
     os.chdir(source)
     try:

@@ -1,11 +1,11 @@
 """The Filter protocol, and the ordering constraints that a filter declares."""
 
-from dataclasses import dataclass
 from typing import Protocol
 
+from praxis_frozen import Frozen
 
-@dataclass(frozen=True, slots=True)
-class Traits:
+
+class Traits(Frozen):
     """A filter's ordering constraints, exposed as its `traits` attribute.
 
     reads, writes: names of the Exchange fields that the filter requires and sets.

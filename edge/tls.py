@@ -8,7 +8,6 @@ real one. A reload therefore touches no connection; `is_trusted` tells which ope
 import ssl
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from functools import lru_cache
 from hashlib import sha256
 from pathlib import Path
@@ -19,6 +18,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from edge.tls_trust import VerifiedChain, read_anchors, verified_chain
+from praxis_frozen import Frozen
 
 type ClientCertMode = Literal["none", "request", "require"]
 
@@ -44,8 +44,7 @@ class TlsConfigError(Exception):
         self.why = why
 
 
-@dataclass(frozen=True, slots=True)
-class CertificateFiles:
+class CertificateFiles(Frozen):
     """A listener certificate.
 
     certificate: PEM, leaf first.
@@ -59,8 +58,7 @@ class CertificateFiles:
     default: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ListenerFiles:
+class ListenerFiles(Frozen):
     """The certificate files and TLS settings of one listener. Client authentication needs `client_ca`.
 
     A listener's only certificate is used for every server name if it lists no `server_names`.
@@ -72,8 +70,7 @@ class ListenerFiles:
     min_version: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2
 
 
-@dataclass(frozen=True, slots=True)
-class UpstreamFiles:
+class UpstreamFiles(Frozen):
     """Upstream TLS files.
 
     ca: None uses the system trust store.
@@ -209,8 +206,7 @@ class UpstreamContext:
         return chain is not None and chain.holds(self._anchors, now)
 
 
-@dataclass(frozen=True, slots=True)
-class PeerIdentity:
+class PeerIdentity(Frozen):
     """The identity in a verified certificate.
 
     digest: SHA-256 of the leaf's DER, in lower-case hex.

@@ -4,15 +4,15 @@ import base64
 import binascii
 import re
 import ssl
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from praxis_frozen import Frozen
 
 _PEM_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", re.DOTALL)
 
 
-@dataclass(frozen=True, slots=True)
-class VerifiedChain:
+class VerifiedChain(Frozen):
     """The facts about a TLS peer's verified chain that decide whether it is still trusted.
 
     `anchor` is the CA at which it ended, in DER. `not_after` is its certificates' earliest expiry, in Unix

@@ -13,7 +13,7 @@ from typing import Any
 
 from jsonpath import UNDEFINED, CompoundJSONPath, JSONPath, JSONPathEnvironment, JSONPathError, NodeList
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 MAX_LENGTH = 4096
 MAX_FILTERS = 16

@@ -11,12 +11,12 @@ import threading
 from collections.abc import Callable, Mapping
 
 from forge.errors import ForgeError, Interrupted
-from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.reports.run import ActionEvent, ActionEventType, ActionTiming, Idle, RunOutcome
 from forge.plan.reports.text import need_text
 from forge.plan.step_traits import copies_an_object
 from forge.plan.values import Action, Condition, Desired, Key, Need, Verb
+from praxis_frozen import Frozen
 
 _EVERY_CONDITION = frozenset(Condition)
 

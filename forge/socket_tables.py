@@ -5,7 +5,7 @@ import struct
 from ipaddress import IPv6Address, ip_address
 from typing import Final
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 ESTABLISHED: Final = 1
 SYN_RECEIVED: Final = 3

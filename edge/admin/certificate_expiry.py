@@ -2,16 +2,15 @@
 
 import math
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 from cryptography import x509
 
 from edge.server.runtime_config import RuntimeConfig
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class CertificateExpiry:
+class CertificateExpiry(Frozen):
     """The expiry times of the gateway's TLS certificates in Unix seconds, grouped for the readiness check.
 
     There is one group for each TLS listener, and one for all upstream client certificates if there are any.

@@ -12,7 +12,7 @@ import ssl
 import time
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Protocol
 
@@ -32,6 +32,7 @@ from grid.telemetry import admin
 from grid.telemetry.admin import AdminResponse, AdminRoute
 from grid.telemetry.binding import may_bind
 from grid.telemetry.version import version
+from praxis_frozen import Frozen
 
 log = logging.getLogger("edge.server")
 
@@ -57,8 +58,7 @@ class Endpoints(Protocol):
     def status(self) -> AdminRoute: ...
 
 
-@dataclass(frozen=True, slots=True)
-class AdminPorts:
+class AdminPorts(Frozen):
     """The ports that the admin, readiness and status servers bound; 0 for one that is not configured."""
 
     admin: int = 0
@@ -66,8 +66,7 @@ class AdminPorts:
     status: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class AdminEndpoints:
+class AdminEndpoints(Frozen):
     """Handlers of the admin endpoints."""
 
     server: ServerView

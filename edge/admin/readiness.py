@@ -21,6 +21,7 @@ from edge.server.jwks_refresh import jwt_filters
 from edge.server.runtime_config import RuntimeConfig
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.status import Coverage, NotReady
+from praxis_frozen import Frozen
 
 log = logging.getLogger("edge.readiness")
 
@@ -48,8 +49,7 @@ class ServerView(Protocol):
         """The name of the resource limit because of which new requests are refused; None if there is none."""
 
 
-@dataclass(frozen=True, slots=True)
-class RouteHealth:
+class RouteHealth(Frozen):
     """How fresh one grid_route filter's routing overlay is, and whether its models can be served.
 
     `freshness` is None if the filter has static candidates instead of an overlay.

@@ -24,6 +24,7 @@ from edge.tls import TlsConfigError, UpstreamContext, UpstreamFiles
 from edge.wire.load_balancing import KeyFrom, build_strategy
 from edge.wire.pool import Balancing, Cluster, Endpoint, PoolLimits, Proxy, Timeouts, UpstreamTls
 from grid.contract.topology import Upstream
+from praxis_frozen import Frozen
 
 _SESSION_FILTERS = frozenset(("grid_route", "intelligent_route"))
 
@@ -38,8 +39,7 @@ class ReloadableTlsContext:
         return self.current()
 
 
-@dataclass(frozen=True, slots=True)
-class ManagedCluster:
+class ManagedCluster(Frozen):
     """A running cluster with its configuration.
 
     context: the TLS context that the cluster's new connections use; None without TLS.

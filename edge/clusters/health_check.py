@@ -2,17 +2,16 @@
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Literal
 
 from edge.clusters.health_state import EndpointHealth, HealthThresholds, observe
 from edge.wire.dns import DnsResolver
 from edge.wire.health_probe import probe_http, probe_tcp
 from edge.wire.pool import Cluster, Endpoint
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class HealthCheckSettings:
+class HealthCheckSettings(Frozen):
     """Health check parameters.
 
     type: the protocol of the active probes.
@@ -25,8 +24,8 @@ class HealthCheckSettings:
     expected_status: int = 200
     interval_s: float = 5.0
     timeout_s: float = 2.0
-    active: HealthThresholds = HealthThresholds()  # noqa: RUF009 - a frozen value
-    passive: HealthThresholds = HealthThresholds(None, None)  # noqa: RUF009 - a frozen value
+    active: HealthThresholds = HealthThresholds()
+    passive: HealthThresholds = HealthThresholds(None, None)
 
 
 class HealthCheck:

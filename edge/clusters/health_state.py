@@ -4,11 +4,10 @@ Probes and real requests update the same state, with separate thresholds. The po
 unless it is in panic mode. With none left it responds with 503, and an edge tries its next candidate.
 """
 
-from dataclasses import dataclass
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class HealthThresholds:
+class HealthThresholds(Frozen):
     """The consecutive failures that make an endpoint unhealthy, and the successes that restore it.
 
     None disables that transition.
@@ -18,8 +17,7 @@ class HealthThresholds:
     to_healthy: int | None = 2
 
 
-@dataclass(frozen=True, slots=True)
-class EndpointHealth:
+class EndpointHealth(Frozen):
     """Whether an endpoint is healthy, and how many consecutive results have suggested the opposite."""
 
     healthy: bool = True

@@ -1,10 +1,10 @@
 """Read the URL of an OpenAI-compatible API, in the forms that vendors document and people paste."""
 
 import re
-from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from grid.contract.inference import PASTED_ENDPOINT
+from praxis_frozen import Frozen
 
 _PORTS = {"http": 80, "https": 443}
 _VERSION = re.compile(r"/v[0-9]+([a-z]+[0-9]*)?(/|$)")
@@ -15,8 +15,7 @@ _DEPLOYMENT = re.compile(r"/openai/deployments/[^/]+$")
 _FORM = "must be a URL such as http://10.0.0.5:8000 or https://api.example.com/v1"
 
 
-@dataclass(frozen=True, slots=True)
-class BaseUrl:
+class BaseUrl(Frozen):
     """The parsed base URL of an API.
 
     `path` precedes `/chat/completions`, and an IPv6 `host` has its brackets.

@@ -6,19 +6,20 @@ Other text is left alone, so a header value or body can contain a literal `${`.
 import ipaddress
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Annotated
 
 from pydantic import AfterValidator, ValidationInfo
+
+from praxis_frozen import Frozen
 
 IS_UNSET = "is not set and has no default"
 _REFERENCE = re.compile(r"\$\{([^}]*)\}")
 _NAME = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)(?::-(.*))?", re.DOTALL)
 
 
-@dataclass(frozen=True, slots=True)
-class LoadContext:
+class LoadContext(Frozen):
     """Context for validating a configuration.
 
     environ: variables for `${NAME}`.

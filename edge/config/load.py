@@ -5,7 +5,7 @@ No other file is opened here. Filter options are validated by `edge.filters.regi
 
 import ipaddress
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path as FilesystemPath
 from typing import Any
 
@@ -25,10 +25,10 @@ from edge.config.validate import ValidationResult
 from edge.config.values import split_address
 from grid.contract.text import text_of
 from grid.telemetry.binding import may_bind
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class LoadedConfig:
+class LoadedConfig(Frozen):
     """A parsed configuration, with invalid parts dropped so that further problems can be found.
 
     problems: the errors found so far; `edge.server.build` adds its own and rejects the configuration.

@@ -3,19 +3,20 @@
 import ipaddress
 from base64 import b64encode
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Annotated
 from urllib.parse import unquote_to_bytes, urlsplit
 
 from pydantic import AfterValidator
+
+from praxis_frozen import Frozen
 
 FROM_ENVIRONMENT = "environment"
 NO_PROXY = "none"
 _FORM = "must be a URL such as http://proxy.example.com:3128"
 
 
-@dataclass(frozen=True, slots=True)
-class ProxyUrl:
+class ProxyUrl(Frozen):
     """An egress proxy's address. `authorization` is the Proxy-Authorization value, or empty."""
 
     host: str

@@ -15,6 +15,7 @@ from edge.config.problems import Path
 from edge.config.proxy_url import FROM_ENVIRONMENT
 from edge.config.short_form import Server, ShortForm
 from grid.contract.inference import ALIVE_PATH
+from praxis_frozen import Frozen
 
 Plain = dict[str, Any]
 
@@ -33,8 +34,7 @@ _TRACE_HEADERS = ("traceparent", "tracestate")
 _TAKE_STREAM_OPTIONS = ("api.deepseek.com", "api.openai.com", "openrouter.ai")
 
 
-@dataclass(frozen=True, slots=True)
-class Sourced:
+class Sourced(Frozen):
     """A value generated from the short form, with the path of the user's setting that it came from.
 
     Errors in the value are reported at that setting's line.

@@ -17,13 +17,13 @@ from pydantic_core import ErrorDetails
 from edge.config.document import YamlDocument
 from edge.config.expand import LoadContext
 from edge.config.problems import ConfigProblem, Path, did_you_mean, nearest
+from praxis_frozen import Frozen
 
 _MAX_ERRORS = 500  # more than this means it is the wrong file
 _MISSING = object()
 
 
-@dataclass(frozen=True, slots=True)
-class ValidationResult[M: BaseModel]:
+class ValidationResult[M: BaseModel](Frozen):
     """The valid part of a value, and the problems of the rest.
 
     model: the model built from the valid part, or None if too little was valid.

@@ -25,6 +25,7 @@ from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.own_request import Outbound
 from edge.wire.pool import Cluster
 from grid.contract.topology import Topology, Upstream
+from praxis_frozen import Frozen
 
 
 @dataclass(slots=True)
@@ -59,8 +60,7 @@ class FilterStateStore:
         self._state = {key: value for key, value in self._state.items() if key in self._used}
 
 
-@dataclass(frozen=True, slots=True)
-class GeneratedRouting:
+class GeneratedRouting(Frozen):
     """The upstream clusters and provider routes from the topology files that the Grid operator writes.
 
     `credentials_dir` is the directory in which the Secrets with those clusters' credentials are mounted.
@@ -86,8 +86,7 @@ class GeneratedRouting:
         }
 
 
-@dataclass(frozen=True, slots=True)
-class FilterContext:
+class FilterContext(Frozen):
     """The inputs of a filter's `build`.
 
     filter_id: the filter's identifier, which is stable across reloads, such as `main/rate_limit#1`.

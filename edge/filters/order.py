@@ -1,16 +1,15 @@
 """Validate the order of a filter chain from each filter's Traits, reporting all problems at once."""
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Literal
 
 from edge.chain import Step, Traits
+from praxis_frozen import Frozen
 
 type ClientCertMode = Literal["none", "request", "require"]
 
 
-@dataclass(frozen=True, slots=True)
-class OrderProblem:
+class OrderProblem(Frozen):
     """A problem with the order of a filter chain: the filter's index `at`, and the message `why`."""
 
     at: int

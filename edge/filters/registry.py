@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from edge.chain import Chain, Exchange, Filter, Step
 from edge.config.conditions import compile_reply, compile_request
@@ -49,6 +49,7 @@ from edge.filters.upstream_rewrite.filter import UpstreamRewrite
 from edge.filters.upstream_rewrite.options import Options as RewriteOptions
 from edge.filters.upstream_rewrite.renames import declared_rules, read_renames
 from edge.filters.usage.filter import Usage
+from praxis_frozen import Frozen
 
 FILTERS: Mapping[str, FilterType] = {
     "access_log": AccessLog,
@@ -85,16 +86,14 @@ _PROVIDER_FILTERS = (GridRoute, ProviderRoute, CredentialInject)
 _COMMON = ("filter", "name", "conditions", "response_conditions", "failure_mode")
 
 
-@dataclass(frozen=True, slots=True)
-class LocatedStep:
+class LocatedStep(Frozen):
     """A chain step with the path of its entry in the configuration."""
 
     step: Step
     path: Path
 
 
-@dataclass(frozen=True, slots=True)
-class Inheritance:
+class Inheritance(Frozen):
     """The limits that a configuration takes from other gateways.
 
     Attributes:

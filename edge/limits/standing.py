@@ -1,15 +1,15 @@
 """Work out what one configuration publishes and inherits, and what its operator should know. No I/O."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from edge.config.limits import NO_LIMITS, Limits, Setting
 from edge.limits import rules
 from edge.limits.documents import Known, abandoned, peers_of
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class Standing:
+class Standing(Frozen):
     """A gateway's limits in relation to those of the gateways with which it shares keys.
 
     Attributes:

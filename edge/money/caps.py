@@ -16,6 +16,7 @@ from edge.config.spending import Caps
 from edge.money.prices.tariffs import ANY_EXTERNAL, UNPRICED, Payee, Payer, Scope, Tariff
 from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
 from edge.money.storage.usage_file import ROUNDING_USD, Amounts, UsageKey
+from praxis_frozen import Frozen
 
 type Costs = dict[tuple[str, Scope], float]
 """USD by day and scope."""
@@ -125,8 +126,7 @@ class Spend(NamedTuple):
         return _left(caps.usd_per_month, self.month) <= 0
 
 
-@dataclass(frozen=True, slots=True)
-class Outage:
+class Outage(Frozen):
     """What a usage file may spend while it cannot learn what the other gateways spend.
 
     Attributes:

@@ -15,7 +15,7 @@ Functions that take a database block.
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from pydantic import Field, FiniteFloat
@@ -25,6 +25,7 @@ from edge.money.prices.tariffs import Payee, Payer, Scope
 from edge.money.storage.charges import Entries
 from edge.money.storage.schema import CORRECTION
 from edge.money.storage.usage_file import ESTIMATED_BASES, ROUNDING_USD
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     import sqlite3
@@ -173,8 +174,7 @@ def for_all_gateways[Key](
     return {key: max(0.0, amount) for key, amount in whole.items()}
 
 
-@dataclass(frozen=True, slots=True)
-class Sharing:
+class Sharing(Frozen):
     """The inputs that a usage file transaction needs to share spend with other gateways through the store.
 
     Attributes:

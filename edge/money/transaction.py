@@ -8,7 +8,7 @@ gateways' spend and reservations count too: see `edge.money.shares`.
 import os
 import secrets
 from collections import Counter
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -39,13 +39,13 @@ from edge.money.storage.connection import UsageConnection
 from edge.money.storage.paces import Paces, save_paces
 from edge.money.storage.sent_names import save_sent_names
 from edge.money.storage.usage_file import DRIFT_USD, UsageFileError, writing
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     import sqlite3
 
 
-@dataclass(frozen=True, slots=True)
-class Batch:
+class Batch(Frozen):
     """The input of one transaction: a process's new usage, reservations and spend queries.
 
     Attributes:
@@ -74,8 +74,7 @@ class Batch:
         return self.tenants.union(claim.usage_key.tenant for claim in self.claims)
 
 
-@dataclass(frozen=True, slots=True)
-class CommitResult:
+class CommitResult(Frozen):
     """The result of a usage file transaction: the spend of all processes, and the decisions on claims.
 
     Attributes:

@@ -12,13 +12,13 @@ from edge.routing.eligibility import Candidates
 from edge.routing.snapshot import Capability, Route, Snapshot, build_route
 from grid.contract.names import INFERENCE_MODEL, entry_name
 from grid.contract.overlay import TIER_ORDER, Candidate, Tier
+from praxis_frozen import Frozen
 
 type Regions = frozenset[str] | None
 """The allowed regions, or None for any. A candidate without a region is in none of them."""
 
 
-@dataclass(frozen=True, slots=True)
-class RouteClass:
+class RouteClass(Frozen):
     """Where a tenant or a logical model may be served. `max_tier` is the farthest allowed locality tier."""
 
     regions: Regions = None
@@ -41,8 +41,7 @@ class RouteClass:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class LogicalModel:
+class LogicalModel(Frozen):
     """A model name that stands for the real `models`, in order of preference.
 
     `route_class` limits where they may be served.

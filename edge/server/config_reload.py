@@ -23,6 +23,7 @@ from edge.server.key_revocation import removed_keys
 from edge.server.runtime_config import RuntimeConfig, digest
 from edge.server.tenant_suspension import suspend, tenants_to_suspend
 from grid.telemetry.metrics import Counter
+from praxis_frozen import Frozen
 
 log = logging.getLogger("edge.reload")
 
@@ -34,8 +35,7 @@ class WorkersDisagree(Exception):
     """A worker could not build the configuration, or read different files from the supervisor."""
 
 
-@dataclass(frozen=True, slots=True)
-class RejectedReload:
+class RejectedReload(Frozen):
     """The last rejected configuration.
 
     files: the files it depends on.
@@ -73,7 +73,7 @@ class ConfigReloader:
     on_revoke: Callable[[dict[str, set[bytes]]], None] | None = None
     on_suspend: Callable[[dict[str, set[str]]], None] | None = None
     _suspended: dict[str, set[str]] = field(default_factory=dict)
-    _rejected: RejectedReload = RejectedReload()
+    _rejected: RejectedReload = field(default_factory=RejectedReload)
     _has_revoked: bool = False  # then even the original files need a rebuild, to restore keys and tenants
     _deleted: frozenset[Path] = frozenset()
 

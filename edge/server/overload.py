@@ -8,11 +8,11 @@ import errno
 import os
 import resource
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from edge.config.model import Gateway, Runtime
 from edge.wire.body_memory import DEFAULT_BYTES
+from praxis_frozen import Frozen
 
 _FD_DIR = "/proc/self/fd"
 _FD_RESERVE = 32  # kept free for key files, the admin server and the log
@@ -21,8 +21,7 @@ _ROOM_FOR_ONE_BODY = 1.5  # times its size, so that it fits beside small ones
 _WANTED_DESCRIPTORS = 65_536
 
 
-@dataclass(frozen=True, slots=True)
-class ResourceUsage:
+class ResourceUsage(Frozen):
     """Resident bytes, open file descriptors, and client connections on all listeners."""
 
     memory: int
@@ -30,8 +29,7 @@ class ResourceUsage:
     connections: int
 
 
-@dataclass(frozen=True, slots=True)
-class ResourceLimits:
+class ResourceLimits(Frozen):
     """Overload thresholds; None means unlimited."""
 
     memory: int | None

@@ -1,7 +1,7 @@
 """A fully built configuration, and the process-wide context shared by all configurations."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
@@ -17,10 +17,10 @@ from edge.telemetry.log_writer import AccessLogSink
 from edge.telemetry.metrics import EdgeMetrics
 from edge.tls import ListenerTls
 from grid.contract.topology import Topology
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class ProcessContext:
+class ProcessContext(Frozen):
     """Dependencies and state that outlive a reload.
 
     now: monotonic seconds.
@@ -41,8 +41,7 @@ class ProcessContext:
         object.__setattr__(self, "store", Store(self.metrics))
 
 
-@dataclass(frozen=True, slots=True)
-class RuntimeConfig:
+class RuntimeConfig(Frozen):
     """A configuration that is ready to serve.
 
     chains, tls: each listener's filter chain and TLS contexts, by listener name.

@@ -7,7 +7,6 @@ GET          /livez, /metrics, /status
 """
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from functools import partial
 
 import msgspec
@@ -17,6 +16,7 @@ from edge.simulator.load import MetricOverrides
 from edge.simulator.server import Simulator
 from grid.telemetry import admin
 from grid.telemetry.admin import AdminResponse, AdminRoute
+from praxis_frozen import Frozen
 
 
 class _OverrideRequest(msgspec.Struct, forbid_unknown_fields=True):
@@ -24,8 +24,7 @@ class _OverrideRequest(msgspec.Struct, forbid_unknown_fields=True):
     kv: float | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class SimulatorAdmin:
+class SimulatorAdmin(Frozen):
     """Handlers of the simulator's admin API.
 
     `on_change` applies a fault change before the response is sent.

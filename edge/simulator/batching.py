@@ -6,9 +6,10 @@ budget on waiting prompts, oldest first. So a long prompt delays the first token
 
 from dataclasses import dataclass, field
 
+from praxis_frozen import Frozen
 
-@dataclass(frozen=True, slots=True)
-class Step:
+
+class Step(Frozen):
     """One iteration of the simulated engine's batch.
 
     Attributes:

@@ -2,10 +2,11 @@
 
 import base64
 import struct
-from dataclasses import dataclass
 from typing import Any, Literal
 
 import msgspec
+
+from praxis_frozen import Frozen
 
 type Api = Literal["chat", "completion"]
 _IDS = {"chat": "chatcmpl", "completion": "cmpl"}
@@ -129,8 +130,7 @@ def _read[T](decoder: msgspec.json.Decoder[T], body: bytes) -> T:
         raise ApiError(400, str(error), "invalid_request_error") from None
 
 
-@dataclass(frozen=True, slots=True)
-class ResponseMetadata:
+class ResponseMetadata(Frozen):
     """The fields that all chunks of one simulated completion share, such as the parts of its ID.
 
     `number` is the request's serial number at this simulator, and `created` is in Unix seconds.

@@ -2,12 +2,13 @@
 
 import argparse
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Literal, get_args
 
 from forge.durations import duration_in
 from grid.telemetry.version import version
+from praxis_frozen import Frozen
 
 Mode = Literal["echo", "random"]
 MetricSet = Literal["vllm", "all"]
@@ -15,8 +16,7 @@ StreamHeaders = Literal["first-token", "early"]
 _CHOICES = {"mode": get_args(Mode), "metrics": get_args(MetricSet), "stream_headers": get_args(StreamHeaders)}
 
 
-@dataclass(frozen=True, slots=True)
-class Settings:
+class Settings(Frozen):
     """Simulator settings; `_HELP` describes each field.
 
     The token is `bearer` or the content of `bearer_file`. With neither, requests need no authentication.

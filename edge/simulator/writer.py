@@ -10,10 +10,10 @@ from edge.simulator.faults import Fault, FaultInjector
 from edge.simulator.latency import LatencyModel
 from edge.simulator.openai_api import GenerationRequest, ResponseMetadata
 from edge.simulator.request_log import RequestRecord
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class Completion:
+class Completion(Frozen):
     """Generated tokens, the finish reason and the number of cached prompt tokens."""
 
     metadata: ResponseMetadata

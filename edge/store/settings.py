@@ -5,12 +5,12 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from edge.config.store import StoreOptions
+from praxis_frozen import Frozen
 
 type Arguments = Sequence[bytes | str | int]
 
 
-@dataclass(frozen=True, slots=True)
-class Command:
+class Command(Frozen):
     """A command for the store. `done` gets its reply, or None if it failed and may or may not have run."""
 
     arguments: Arguments
@@ -24,8 +24,7 @@ class StoreUser(Protocol):
         """Return a bounded batch of commands to send now. Called only after the previous batch is done."""
 
 
-@dataclass(frozen=True, slots=True)
-class StoreSettings:
+class StoreSettings(Frozen):
     """The store's options, together with the secrets from the files that they name.
 
     A reload reconnects only if these change.

@@ -2,11 +2,12 @@
 
 from dataclasses import dataclass, field
 
+from praxis_frozen import Frozen
+
 type Attributes = dict[str, str | int | float]
 
 
-@dataclass(frozen=True, slots=True)
-class SpanRecord:
+class SpanRecord(Frozen):
     """The finished span of one request.
 
     `parent_id` is 0 for the first span of a trace. Times are Unix seconds.
@@ -32,8 +33,7 @@ class SpanQueue:
     records: list[SpanRecord] = field(default_factory=list)
 
 
-@dataclass(frozen=True, slots=True)
-class Collector:
+class Collector(Frozen):
     """The address and settings of an OpenTelemetry collector, to which spans are sent."""
 
     endpoint: str

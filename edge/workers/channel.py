@@ -4,17 +4,17 @@ import asyncio
 import socket
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
 
 import msgspec
+
+from praxis_frozen import Frozen
 
 _LENGTH = 4  # bytes before each message
 _SOCKETS_AT_ONCE = 200  # Linux allows 253 per message
 
 
-@dataclass(frozen=True, slots=True)
-class ChannelEnd:
+class ChannelEnd(Frozen):
     """One process's end of the channel between the supervisor and a worker.
 
     It has one socket for messages and one for file descriptors, which asyncio streams cannot carry.

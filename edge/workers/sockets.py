@@ -3,15 +3,14 @@
 import socket
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
-from dataclasses import dataclass
 
 from edge.config.model import Listener
 from edge.config.values import split_address
 from edge.wire.engine import BACKLOG
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class BoundSocket:
+class BoundSocket(Frozen):
     """A listening socket, with its address as configured, where port 0 stands for any free port."""
 
     address: str

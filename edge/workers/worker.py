@@ -22,12 +22,12 @@ from edge.server.tenant_suspension import suspend
 from edge.workers import channel, messages
 from edge.workers.channel import ChannelEnd
 from edge.workers.merge import to_families
+from praxis_frozen import Frozen
 
 log = logging.getLogger("edge.workers")
 
 
-@dataclass(frozen=True, slots=True)
-class WorkerStart:
+class WorkerStart(Frozen):
     """What a new worker inherits: the active configuration, and a socket per listener name."""
 
     config: RuntimeConfig

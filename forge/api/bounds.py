@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable
 
 from forge.durations import duration_in
 from forge.errors import UsageError
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 type Duration = str | float
 """Seconds, or text such as `500ms`, `5s` or `1m30s`."""

@@ -5,8 +5,8 @@ import time
 from pathlib import Path
 
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.host.keystore.layout import KeyStoreLayout
+from praxis_frozen import Frozen
 
 
 class Certificate(Frozen):

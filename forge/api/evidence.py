@@ -18,7 +18,7 @@ from forge.api.observations import (
     Request,
     TimelineEvent,
 )
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 NO_REQUESTS = "no request has finished, so there is nothing to judge"
 HOLD_LONGER = "hold the fault longer, for example with `wait`, or raise the rate"

@@ -5,9 +5,9 @@ from typing import Any
 
 from forge.api.bounds import invalid, seconds
 from forge.app.faults.network import TrafficOptions
-from forge.frozen import Frozen
 from forge.plan.faults.records import Direction
 from forge.spec.links import fraction
+from praxis_frozen import Frozen
 
 
 class FaultSettings(Frozen):

@@ -26,9 +26,9 @@ from forge.app.faults.targets import parse_target
 from forge.app.logs.bundle import workload_logs
 from forge.app.systems import system_of
 from forge.errors import ForgeError, LockHeld, UsageError
-from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.faults.records import Fault, FaultMode, matching_faults
+from praxis_frozen import Frozen
 
 type Way = Literal["both", "out", "in"]
 """The traffic that a fault affects: what its targets send (`out`), what they receive (`in`), or both."""

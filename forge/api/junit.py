@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from xml.etree import ElementTree as ET
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class JUnitCase(Frozen):

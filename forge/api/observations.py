@@ -4,7 +4,7 @@ import math
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 FAULT: Final = "fault"
 RESTORE: Final = "restore"

@@ -5,8 +5,8 @@ from random import Random
 from typing import Any, Final
 
 from forge.app.faults.kinds import KINDS as REGISTRY
-from forge.frozen import Frozen
 from forge.plan.faults.records import FaultMode
+from praxis_frozen import Frozen
 
 KINDS: Final = tuple(mode.value for mode in REGISTRY)
 

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from pathlib import PurePath
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _dropped: ContextVar[list[str] | None] = ContextVar("dropped", default=None)
 

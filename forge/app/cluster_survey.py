@@ -11,7 +11,6 @@ from forge.app.readiness.wait_steps import last_waits
 from forge.app.readiness.workloads import WorkloadTarget
 from forge.app.restarts.made_workloads import MadeWorkloads
 from forge.app.workloads import programs_of
-from forge.frozen import Frozen
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
@@ -21,6 +20,7 @@ from forge.plan.step_traits import awaits_readiness
 from forge.plan.values import Desired, Key, Recorded
 from forge.stack.readiness.custom_resources import is_custom
 from forge.threads import parallel_map
+from praxis_frozen import Frozen
 
 _WORKERS = 16
 _DEFINITIONS = ("Namespace", "CustomResourceDefinition")

@@ -12,7 +12,6 @@ from forge.app.lab import LocatedLab, require_running
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import ForgeError, NotOurs, ToolMissing, UsageError
-from forge.frozen import Frozen
 from forge.host.kube import kubeconfig as private_kubeconfig
 from forge.host.kube import user_kubeconfig as files
 from forge.plan.clusters.kubeconfig_links import FOLDER as LINKED_KUBECONFIGS
@@ -30,6 +29,7 @@ from forge.plan.reports.clusters import ClusterSummary
 from forge.plan.resources import Driver
 from forge.plan.values import Key, Observed, Owner, Recorded
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 
 class RecordedClusters(Frozen):

@@ -13,7 +13,6 @@ from forge.app.reconcile.held_ports import held_ports
 from forge.app.run_options import RunOptions
 from forge.app.runtime_choice import choose_runtime
 from forge.errors import ForgeError, ToolMissing
-from forge.frozen import Frozen
 from forge.host.clusters.kind.preflight import missing_node_images
 from forge.host.embedded.link_tables import why_services_cannot_link
 from forge.host.system import machine
@@ -35,6 +34,7 @@ from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Observed, Owner
 from forge.state.lock import host_directory
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 
 class DoctorReport(Frozen):

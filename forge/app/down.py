@@ -47,7 +47,6 @@ from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.secrets import all_secrets
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError, UsageError
-from forge.frozen import Frozen
 from forge.host import cache_files
 from forge.host.files import LabFiles
 from forge.plan.causes import Reason, because
@@ -70,6 +69,7 @@ from forge.state.lock import remove_if_unused
 from forge.state.model import State
 from forge.state.overrides import restore_after_tests
 from forge.threads import IMPORT_LOCK
+from praxis_frozen import Frozen
 
 
 class _Removal(Frozen):

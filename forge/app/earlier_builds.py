@@ -12,8 +12,8 @@ from forge.app.readiness.builds import NodeBuilds
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS
 from forge.app.workloads import unless_refused
-from forge.frozen import Frozen
 from forge.stack.pods.pod_containers import workload_of
+from praxis_frozen import Frozen
 
 
 class OutdatedPod(Frozen):

@@ -11,8 +11,8 @@ from forge.app import lab as labs
 from forge.app.lab import LocatedLab, now
 from forge.app.live_services import observe_services
 from forge.errors import OperationFailed, UsageError
-from forge.frozen import Frozen
 from forge.plan.values import Observed
+from praxis_frozen import Frozen
 
 _START_TOLERANCE_S = 1e-5
 """The largest difference, in seconds, at which two start times of a service count as the same.

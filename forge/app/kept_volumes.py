@@ -11,7 +11,6 @@ from pathlib import Path
 
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.reports.run import RunOutcome
@@ -26,6 +25,7 @@ from forge.state.location import is_gone
 from forge.state.model import State
 from forge.state.overrides import read_overrides
 from forge.threads import IMPORT_LOCK
+from praxis_frozen import Frozen
 
 TAKE_OVER = "--take-over"
 

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 
 from forge.app.own_file import require_own_file
 from forge.errors import ToolMissing, UsageError
-from forge.frozen import Frozen
 from forge.host.files import LabFiles
 from forge.plan.attachment import Attachment
 from forge.plan.interfaces.host import Host
@@ -30,6 +29,7 @@ from forge.state.overrides import OVERRIDES_FILE, DerivedName, Overrides, read_o
 from forge.state.store import FILE as STATE_FILE
 from forge.state.store import StateStore
 from forge.threads import IMPORT_LOCK
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from forge.host.engine.attached_host import AttachedHost

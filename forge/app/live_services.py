@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 from forge.app import lab as labs
 from forge.app.lab import LocatedLab
 from forge.errors import ForgeError, UsageError
-from forge.frozen import Frozen
 from forge.plan.interfaces.host import Host
 from forge.plan.values import Observed
 from forge.spec.compose.project import lab_name
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:  # `logs` must start without loading the model
     from forge.spec.load import Loaded

@@ -5,9 +5,9 @@ from collections.abc import Callable
 from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
-from forge.frozen import Frozen
 from forge.plan.images.node_images import why_not_cached
 from forge.plan.interfaces.progress import Cancel
+from praxis_frozen import Frozen
 
 
 class CachedCluster(Frozen):

@@ -9,7 +9,6 @@ from dataclasses import field, replace
 
 from forge import catalog
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.plan.details import NO_DETAIL, Detail, Mark, reported
 from forge.plan.faults import links
 from forge.plan.faults.records import Fault, TargetType
@@ -24,6 +23,7 @@ from forge.plan.services.volumes import is_named_volume, with_retention
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK, in_background
+from praxis_frozen import Frozen
 
 
 class ObservedState(Frozen):

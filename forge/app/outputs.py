@@ -11,12 +11,12 @@ from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.app.secrets import all_secrets
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.plan.captures import records_with_moves
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.values import Key, Observed, Phase
 from forge.spec.redaction.names import may_name_secret
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 
 class Output(Frozen):

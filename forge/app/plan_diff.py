@@ -8,7 +8,6 @@ from threading import Event
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.secrets import add_local_secrets, add_running_clusters, add_secret
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object, ObjectRef, StepOutput
@@ -30,6 +29,7 @@ from forge.stack.objects.namespace_labels import as_declared_so_far
 from forge.stack.objects.string_data import with_data_only
 from forge.stack.patches import saved
 from forge.stack.recreate import is_immutable_error, is_recreatable
+from praxis_frozen import Frozen
 
 _UNRENDERED = "no preview: it cannot be rendered now; if that lasts, `up` says why"
 

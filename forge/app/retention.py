@@ -9,7 +9,6 @@ from pathlib import Path
 from forge.app.compose_volumes import names_after_down_v, names_to_remember
 from forge.app.lab import LocatedLab
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.plan.runtimes import traits_of
 from forge.plan.services.volumes import (
     Kept,
@@ -25,6 +24,7 @@ from forge.state.kept_data import KeptData
 from forge.state.location import is_gone
 from forge.state.model import State
 from forge.text import text_of
+from praxis_frozen import Frozen
 
 
 class Retention(Frozen):

@@ -13,7 +13,6 @@ from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import (
     RuntimeFactories,
 )
-from forge.frozen import Frozen
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.reports.run import ActionEvent
@@ -21,6 +20,7 @@ from forge.plan.restarts.planning import JobRepeats
 from forge.plan.selection import WHOLE_REACH, Reach
 from forge.plan.values import Key, Owner, Plan
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from forge.app.reconcile.prepare import PreparedPlan

@@ -19,7 +19,6 @@ from forge.app.run_options import RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
 from forge.app.up import admit, plan, require_applicable, up
 from forge.errors import ForgeError, LockHeld, UsageError
-from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.details import Mark
@@ -33,6 +32,7 @@ from forge.plan.runtimes import traits_of
 from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Key, Observed, Phase, Plan, Recorded, RecordPhase
 from forge.spec.lifetime import Lifetime
+from praxis_frozen import Frozen
 
 
 class ServiceSummary(Frozen):

@@ -14,7 +14,6 @@ from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.secrets import reason_mask
 from forge.errors import ForgeError, UsageError
-from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
@@ -31,6 +30,7 @@ from forge.stack.readiness.objects import (
     readiness_of,
 )
 from forge.threads import parallel_map
+from praxis_frozen import Frozen
 
 _MAX_WORKERS = 8
 

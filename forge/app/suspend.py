@@ -8,9 +8,9 @@ from forge.app.lab import LocatedLab, now, require_running
 from forge.app.reconcile import suspension
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Key
+from praxis_frozen import Frozen
 
 
 class Resumed(Frozen):

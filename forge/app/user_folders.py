@@ -13,7 +13,6 @@ from forge.app.lab import LabOptions, LocatedLab
 from forge.app.live_services import observe_services
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.errors import ForgeError, UsageError
-from forge.frozen import Frozen
 from forge.host.data_folders import holds_data
 from forge.notes import WarningNote
 from forge.plan.data_safety.folders import FolderWriter, is_in_state, overlap, writable_sources
@@ -21,6 +20,7 @@ from forge.plan.values import Key, Verb
 from forge.spec.services import Service
 from forge.state import registry
 from forge.threads import IMPORT_LOCK
+from praxis_frozen import Frozen
 
 FOLDER_IN_USE: Final = "FG0843"
 _IF_SAFE = (

@@ -26,7 +26,6 @@ from forge.fault_run.curl_flags import PLAIN_GET, RequestShape
 from forge.fault_run.reset import ResetMethod
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.waits import Timing, failure_text
-from forge.frozen import Frozen
 from forge.host.ignored_folders import make_ignored_folder
 from forge.notes import WarningNote, note_of
 from forge.plan.values import Plan
@@ -35,6 +34,7 @@ from forge.sweep.selection import select
 from forge.sweep.targets import foresee_experiments
 from forge.testing.old_code import OldCodeGuard
 from forge.testing.sharing import SharedLab
+from praxis_frozen import Frozen
 
 
 class RunFlags(Frozen):

@@ -31,7 +31,6 @@ from forge.cli.runner import run_plan
 from forge.cli.session import exit_code
 from forge.cli.signals import SignalCancel, cancel_on_signal
 from forge.errors import ForgeError, Unhealthy, UsageError
-from forge.frozen import Frozen
 from forge.host import foreground
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import TEST, UP
@@ -46,6 +45,7 @@ from forge.testing.old_code import OldCodeGuard
 from forge.testing.processes import await_listening
 from forge.testing.sharing import SharedLab
 from forge.testing.variables import command_environ
+from praxis_frozen import Frozen
 
 _BUNDLE_TAIL = 10_000
 _CANNOT_RUN = 126

@@ -13,7 +13,7 @@ import typer
 from typer import Option
 
 from forge.durations import duration_in, seconds
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 Command = Callable[..., None]
 _HAS_NO_EFFECT = "Changes nothing; accepted for the scripts of praxis-proxy."

@@ -22,9 +22,9 @@ from forge.fault_run.callers import CallGraph, call_graph
 from forge.fault_run.probes import Probe, RequestFailed
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.waits import Judge, hold
-from forge.frozen import Frozen
 from forge.plan.faults.calls import CallActivity, CallSnapshot
 from forge.threads import parallel_map
+from praxis_frozen import Frozen
 
 BASELINE_S = 6.5
 _LONGEST_BASELINE_S = 30.0

@@ -8,8 +8,8 @@ from forge.drill.steady import Flow, Sample
 from forge.drill.targets import Pairs, Target
 from forge.drill.verdict import Caller
 from forge.fault_run.callers import CallGraph
-from forge.frozen import Frozen
 from forge.plan.faults.calls import HOST, Call, CallActivity, Period
+from praxis_frozen import Frozen
 
 _LASTING_S = 5.0
 _STOPPED = "it called throughout the baseline, and has not called since"

@@ -14,8 +14,8 @@ from forge.fault_run.error_lines import ServiceLog, erring_services, error_lines
 from forge.fault_run.repair import Diagnosis, Repairer
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.waits import Judge, failure_text
-from forge.frozen import Frozen
 from forge.plan.faults.calls import HOST
+from praxis_frozen import Frozen
 
 _HOST_CLIENT = "A program on this machine keeps a connection to the target, and Forge cannot restart it."
 

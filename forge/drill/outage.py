@@ -19,9 +19,9 @@ from forge.errors import UsageError
 from forge.fault_run import health
 from forge.fault_run.error_lines import ServiceLog, closing_connection_error, last_error
 from forge.fault_run.waits import SLOW_RECOVERY_S, Aftermath, hold
-from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.faults.calls import HOST
+from praxis_frozen import Frozen
 
 HOST_IS_OUT_OF_REACH = "FG0990"
 _LONGEST_OUTAGE_S = 60.0

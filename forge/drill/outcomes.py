@@ -7,7 +7,7 @@ from enum import StrEnum
 from forge.drill.targets import Target, can_spare, shown_name, untested_pairs
 from forge.fault_run.callers import CallGraph
 from forge.fault_run.outcome import Outcome
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class PairOutcome(StrEnum):

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from forge.fault_run.callers import CallGraph
-from forge.frozen import Frozen
 from forge.plan.faults.calls import CallSnapshot
+from praxis_frozen import Frozen
 
 _STEADY_SHARE = 0.8
 _LEAST_RATE_SHARE = 0.1

@@ -6,9 +6,9 @@ from fnmatch import fnmatchcase
 from forge.errors import UsageError
 from forge.fault_run import patterns
 from forge.fault_run.callers import MEMBER, CallGraph, Part
-from forge.frozen import Frozen
 from forge.plan.faults.calls import HOST
 from forge.plan.faults.records import FaultMode
+from praxis_frozen import Frozen
 
 _NEVER_CALLED = "never called; use a --url or a --command that needs it"
 _NO_PORT = "it listens on no TCP port, so that dependency may only order the start"

@@ -11,7 +11,7 @@ from forge.drill.outcomes import Doubt, Finding, Outage, PairOutcome, PairResult
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.rejections import RateLimit
 from forge.fault_run.wording import ATTACH_AGAIN
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
 _KEEPS_FAILING = "it has connected again, but still logs errors, and logged none like them before the outage"

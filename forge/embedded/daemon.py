@@ -32,7 +32,7 @@ from forge.embedded.api.server import ApiServer
 from forge.embedded.api.storage.journal import Journal
 from forge.embedded.api.storage.store import ObjectStore
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 log = logging.getLogger(__name__)
 POD_CIDR = "127.44.0.0/16"

@@ -6,8 +6,8 @@ A *part* is one running service or workload. Its *service* is the name that it s
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import field, replace
 
-from forge.frozen import Frozen
 from forge.plan.faults.calls import HOST, Call, CallSnapshot
+from praxis_frozen import Frozen
 
 MEMBER = "it is a member of a replicated store"
 

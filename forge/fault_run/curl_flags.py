@@ -8,8 +8,8 @@ from dataclasses import field
 from pathlib import Path
 
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.text import text_of
+from praxis_frozen import Frozen
 
 _WORD = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 _HEADER = re.compile(rf"({_WORD})(?::[ \t]*([^\x00-\x08\x0a-\x1f\x7f]*?)[ \t]*|;)")

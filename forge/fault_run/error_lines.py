@@ -7,7 +7,7 @@ line after the stack, and Go and Node leave a few other lines unindented.
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _LINES_SHOWN = 3
 _LONGEST_LINE = 300

@@ -2,11 +2,11 @@
 
 from collections.abc import Collection, Iterator
 
-from forge.frozen import Frozen
 from forge.plan.readiness import states as readiness
 from forge.plan.readiness.crashes import ServiceRun, repeats_after_success
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
 from forge.plan.values import Key, Observed, Phase
+from praxis_frozen import Frozen
 
 
 class Ailment(Frozen):

@@ -13,7 +13,7 @@ from forge.fault_run.callers import CallGraph, suspects
 from forge.fault_run.rejections import RateLimit
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.waits import Judge, await_listening
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class Diagnosis(Frozen):

@@ -12,11 +12,11 @@ from enum import StrEnum
 
 from forge.app.stores import saves_nothing
 from forge.fault_run.stale_lab import Failure
-from forge.frozen import Frozen
 from forge.plan.data_safety.folders import LAB_FOLDER
 from forge.plan.services.volumes import is_named_volume
 from forge.plan.values import Key, Observed, Plan, Verb
 from forge.spec.services import Service
+from praxis_frozen import Frozen
 
 
 class ResetMethod(StrEnum):

@@ -8,11 +8,11 @@ and prints the command that brings the lab up to date.
 from collections.abc import Mapping, Sequence
 
 from forge.errors import Unhealthy
-from forge.frozen import Frozen
 from forge.plan.readiness.lifetimes import IF_A_JOB, command_to_run
 from forge.plan.values import Observed, Phase, Recorded
 from forge.render.edited_code import edit_lines, restart_command
 from forge.spec.lifetime import Lifetime
+from praxis_frozen import Frozen
 
 
 class Failure(Frozen):

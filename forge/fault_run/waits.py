@@ -21,11 +21,11 @@ from forge.fault_run.health import Ailment, Restart
 from forge.fault_run.probes import hint_for
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.wording import ATTACH_AGAIN
-from forge.frozen import Frozen
 from forge.plan.readiness.lifetimes import IF_A_JOB, command_to_run
 from forge.plan.reports.status import LabStatus
 from forge.plan.values import Key, Phase
 from forge.threads import in_background
+from praxis_frozen import Frozen
 
 _MIN_SUCCESSES = 5
 _BASELINE_S = 3.0

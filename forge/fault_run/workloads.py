@@ -8,13 +8,13 @@ from forge.api import Item, ItemHealth, Lab
 from forge.app.stores import may_hold_data
 from forge.errors import Unhealthy
 from forge.fault_run.health import Restart
-from forge.frozen import Frozen
 from forge.plan.faults.records import KINDS, POD, FaultTarget, TargetType
 from forge.plan.objects import Object
 from forge.plan.reports.status import WorkloadStatus
 from forge.plan.values import Recorded
 from forge.stack.helm.storage import hook_programs, last_revisions
 from forge.stack.pods.pod_containers import SYSTEM_NAMESPACES, containers_of, workload_of
+from praxis_frozen import Frozen
 
 _WITH_PODS = (*KINDS, "DaemonSet")
 _ALWAYS_READ_ONLY = ("configMap", "secret", "projected", "downwardAPI", "image")

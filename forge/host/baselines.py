@@ -17,10 +17,10 @@ from pathlib import Path
 from pydantic import BaseModel, ValidationError
 
 from forge import atomic
-from forge.frozen import Frozen
 from forge.host import cache_files, git_files
 from forge.host.file_lists import GitStatus, Listing, Scope, changed_at, list_files
 from forge.plan.restarts.source_files import has_code_suffix
+from praxis_frozen import Frozen
 
 _MISSING = "missing"
 _MAX_READS = 2000

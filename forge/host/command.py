@@ -21,9 +21,9 @@ from pathlib import Path
 from typing import IO
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.host.watchdog import watched_group
 from forge.plan.interfaces.progress import Cancel
+from praxis_frozen import Frozen
 
 _POLL_S = 0.1
 _KEPT_LINES = 200

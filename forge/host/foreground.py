@@ -16,8 +16,8 @@ from pathlib import Path
 
 import psutil
 
-from forge.frozen import Frozen
 from forge.host.watchdog import watched_group
+from praxis_frozen import Frozen
 
 _FROM_KEYS = (signal.SIGINT, signal.SIGQUIT)
 _PASSED = (*_FROM_KEYS, signal.SIGTERM, signal.SIGHUP)

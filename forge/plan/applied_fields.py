@@ -9,7 +9,7 @@ import json
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class Hidden(NamedTuple):

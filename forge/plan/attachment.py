@@ -11,11 +11,11 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import field, replace
 
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Owner
 from forge.spec.compose.project import lab_name
+from praxis_frozen import Frozen
 
 PROJECT_VARIABLE = "COMPOSE_PROJECT_NAME"
 

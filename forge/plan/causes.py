@@ -2,8 +2,8 @@
 
 from enum import Enum, auto
 
-from forge.frozen import Frozen
 from forge.plan.details import NO_DETAIL, Detail
+from praxis_frozen import Frozen
 
 
 class Reason(Enum):

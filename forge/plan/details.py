@@ -3,7 +3,7 @@
 from enum import Enum, auto
 from typing import Final
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class Mark(Enum):

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from dataclasses import field
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class ClusterAddresses(Frozen):

@@ -1,6 +1,6 @@
 """Value types for the delay, jitter, loss and bandwidth limit of links and network faults."""
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class Impairment(Frozen):

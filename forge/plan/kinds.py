@@ -7,7 +7,7 @@ alone: `down` has no forge.yaml, and the public functions `diff` and `order` get
 from collections.abc import Mapping
 from typing import Literal
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 # fmt: off
 type KindName = Literal[

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 FIELD_MANAGER = "praxis-forge"
 """The field manager name under which Forge applies its own manifests to a Kubernetes API."""

@@ -1,7 +1,7 @@
 """The capabilities of each runtime. The planner checks these instead of comparing the runtime's name."""
 
-from forge.frozen import Frozen
 from forge.plan.resources import Driver
+from praxis_frozen import Frozen
 
 
 class RuntimeTraits(Frozen):

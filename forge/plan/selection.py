@@ -3,9 +3,9 @@
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from forge.frozen import Frozen
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Condition, Desired, Key
+from praxis_frozen import Frozen
 
 
 class Reach(Frozen):

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import cast
 
-from forge.frozen import Frozen
 from forge.plan.applied_fields import FieldEdit, Fields
 from forge.plan.causes import Causes, Reason
 from forge.plan.details import NO_DETAIL, Detail, Mark
@@ -17,6 +16,7 @@ from forge.plan.kinds import NO_TRAITS, TRAITS, KindName, KindTraits
 from forge.plan.objects import UNDO, CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import LabResource, Resource
 from forge.spec.lifetime import Lifetime
+from praxis_frozen import Frozen
 
 
 @dataclass(frozen=True, slots=True, order=True)

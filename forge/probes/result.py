@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import field
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _INTERIM_START = re.compile(rb"HTTP/[0-9.]+ 1(?!01)[0-9][0-9]\b")
 _HEAD_END = re.compile(rb"\n\r?\n")

@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 
 from forge import durations
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.plan.interfaces.host import LogLine
 from forge.render.style import Style, service_colour
+from praxis_frozen import Frozen
 
 
 class LogStyle(Frozen):

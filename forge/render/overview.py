@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from forge.frozen import Frozen
 from forge.plan.clusters.kind_config import published_ports
 from forge.plan.details import Mark
 from forge.plan.faults.node_faults import node_faults
@@ -20,6 +19,7 @@ from forge.plan.values import Phase
 from forge.render import details
 from forge.render.status import note_lines, problems_of, table
 from forge.render.style import Style
+from praxis_frozen import Frozen
 
 _ALWAYS_SHOWN = ("cluster", "service", "forward")
 _HEADING = ("NAME", "STATUS", "READY", "RESTARTS", "AGE", "ADDRESS")

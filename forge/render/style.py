@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _CODES: Final = {
     "bold": "1",

@@ -13,7 +13,7 @@ from dataclasses import replace
 from enum import Enum
 from functools import lru_cache
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 ROOTS: Mapping[str, str] = {
     "cluster": "cluster.name or cluster.properties.KEY",

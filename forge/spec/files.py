@@ -9,8 +9,8 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Protocol
 
-from forge.frozen import Frozen
 from forge.text import text_of
+from praxis_frozen import Frozen
 
 MAX_TEMPLATE_BYTES = 1024 * 1024
 """The maximum size of a template file, or of a file that forge.yaml includes."""

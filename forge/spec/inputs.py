@@ -8,7 +8,6 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from forge.frozen import Frozen
 from forge.spec.expression import as_literal, as_text
 from forge.spec.input_types import EXPECTED, typed_value
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, child, with_scalars
@@ -16,6 +15,7 @@ from forge.spec.parser.scalars import Scalar, resolve
 from forge.spec.schema_errors import SchemaViolation
 from forge.spec.suggestions import did_you_mean
 from forge.spec.written_fields import is_rendered, typing_at
+from praxis_frozen import Frozen
 
 _VARIABLE = re.compile(r"\$?\$\{env:([A-Za-z_][A-Za-z0-9_]*)\}")
 _DECLARED: Path = ("spec", "inputs")

@@ -9,7 +9,6 @@ from dataclasses import field, replace
 from pathlib import Path
 
 from forge.errors import Place
-from forge.frozen import Frozen
 from forge.spec.checks import check
 from forge.spec.compose.choice import NO_CHOICE, ComposeChoice
 from forge.spec.compose.project import ComposeReader, ProjectIdentity
@@ -35,6 +34,7 @@ from forge.spec.shorthand import quote_env_values
 from forge.spec.skipped_steps import ignore_skipped_paths
 from forge.spec.source import Document, Source, file_name
 from forge.spec.validate import validate
+from praxis_frozen import Frozen
 
 _NAME = ("metadata", "name")
 _PREFIX = ("spec", "runtime", "clusterPrefix")

@@ -3,9 +3,9 @@
 import re
 from collections.abc import Iterable, Iterator
 
-from forge.frozen import Frozen
 from forge.spec.model import Environment
 from forge.spec.services import Service
+from praxis_frozen import Frozen
 
 _HOST_AND_PORT = re.compile(r"(?<![\w./-])([a-z][a-z0-9.-]*):[0-9]{2,5}(?![\w.])")
 _HOST_IN_URL = re.compile(r"://(?:[^/@\s]*@)?([\w.-]+)")

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from enum import StrEnum
 
 from forge.errors import Place, UsageError
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 STATUS_PATCH = "FG0138"
 _SCHEMA_CODES = frozenset({"FG0103", "FG0104", "FG0105", "FG0106", "FG0107"})

@@ -10,7 +10,6 @@ from typing import Any
 
 from pydantic_core import ErrorDetails
 
-from forge.frozen import Frozen
 from forge.spec.parser.nodes import (
     ListNode,
     MapNode,
@@ -28,6 +27,7 @@ from forge.spec.redaction.spans import doubtful_parts, holds_secrets
 from forge.spec.schema_lookup import description_at, keys_at, step_types
 from forge.spec.source import Source
 from forge.spec.suggestions import did_you_mean, nearest
+from praxis_frozen import Frozen
 
 UNSUPPORTED_KEYS = {"profiles": "profiles are not supported yet"}
 """Reserved keys at the top of forge.yaml or under `spec`, with the message that replaces `unknown key`."""

@@ -11,11 +11,11 @@ from typing import Any
 from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
-from forge.frozen import Frozen
 from forge.spec.model import API_VERSION, Environment
 from forge.spec.parser.nodes import ListNode, Node, Path, at, child, plain, with_spelled_floats
 from forge.spec.schema_errors import SchemaViolation, translate_error
 from forge.spec.source import Source
+from praxis_frozen import Frozen
 
 _ROUNDS = 12  # each round removes at least one level, and the models are nine levels deep
 _MAX_FINDINGS = 500  # a file with more is unlikely to be a forge.yaml

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 from pydantic import ValidationError
 
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.resources import StepResource
@@ -26,6 +25,7 @@ from forge.stack.template import (
     should_run,
     with_item,
 )
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:  # the registry imports the step types, which use this module
     from forge.spec.stacks import ForEachStep, Step

@@ -14,11 +14,11 @@ import yaml
 
 from forge import kubeyaml
 from forge.errors import OperationFailed, Place
-from forge.frozen import Frozen
 from forge.plan.objects import Object
 from forge.spec.parser.pasted import paste_problem
 from forge.spec.parser.text import lines_of
 from forge.text import text_of
+from praxis_frozen import Frozen
 
 KUSTOMIZATION_FILES = frozenset({"kustomization.yaml", "kustomization.yml", "Kustomization"})
 

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Protocol, get_args
 from pydantic import BeforeValidator, Field
 from pydantic.alias_generators import to_camel
 
-from forge.frozen import Frozen
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
@@ -28,6 +27,7 @@ from forge.stack.inputs import StepInput
 from forge.stack.manifests import ManifestDocument
 from forge.stack.namespaces import DefaultNamespaces
 from forge.stack.template import Scope
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:  # the model holds the step types
     from forge.spec.model import Environment

@@ -6,7 +6,6 @@ from dataclasses import field
 
 from forge import delete
 from forge.errors import Interrupted
-from forge.frozen import Frozen
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
@@ -17,6 +16,7 @@ from forge.stack.expand import RenderedStep
 from forge.stack.file_ownership import has_content, is_foreign, is_users
 from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.step import StepSources, StepType
+from praxis_frozen import Frozen
 
 
 class RunnableStep(StepType):

@@ -14,9 +14,9 @@ from dataclasses import asdict
 from pathlib import Path
 
 from forge import atomic
-from forge.frozen import Frozen
 from forge.plan.faults.records import Fault
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
+from praxis_frozen import Frozen
 
 FILE = "activity.log"
 INJECTED = "injected"

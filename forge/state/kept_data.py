@@ -16,11 +16,11 @@ from pathlib import Path
 from pydantic import BaseModel
 
 from forge import atomic
-from forge.frozen import Frozen
 from forge.plan.runtimes import traits_of
 from forge.plan.services.volumes import Kept, is_named_volume
 from forge.plan.values import Key, Observed
 from forge.state.lock import host_directory
+from praxis_frozen import Frozen
 
 USERS_VALUE = ""
 """What `KeptVolume.secrets` has in place of the digest of a value that the user wrote, which may be weak."""

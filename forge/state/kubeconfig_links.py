@@ -11,9 +11,9 @@ from dataclasses import asdict
 from pathlib import Path
 
 from forge import atomic
-from forge.frozen import Frozen
 from forge.plan.clusters.kubeconfig_links import FOLDER
 from forge.state.registry import links_file
+from praxis_frozen import Frozen
 
 
 class KubeconfigLink(Frozen):

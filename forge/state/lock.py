@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from forge.errors import LockHeld, OperationFailed
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from filelock import FileLock

@@ -11,7 +11,6 @@ from ipaddress import ip_address, ip_network
 from itertools import chain
 from typing import Any
 
-from forge.frozen import Frozen
 from forge.plan.applied_fields import fields_json, parse_fields
 from forge.plan.faults import links
 from forge.plan.faults.records import Fault
@@ -20,6 +19,7 @@ from forge.plan.objects import CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.values import Allocation, Key, Owner, Phase, Recorded, RecordPhase
 from forge.state.faults import fault_json, parse_fault
 from forge.state.migrations import API_VERSION, MIGRATIONS, VERSION, Migration, migrate
+from praxis_frozen import Frozen
 
 STOP = "stop"
 """The value of `Operation.command` that records a `praxis-forge stop` of the whole lab."""

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from forge import atomic
-from forge.frozen import Frozen
 from forge.state.lock import host_directory
+from praxis_frozen import Frozen
 
 _WITNESSED = ".gitignore"
 """The name of the file in a lab's state directory to which the registry keeps a hard link.

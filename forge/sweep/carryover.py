@@ -13,10 +13,10 @@ from dataclasses import field, replace
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.parts import executable_of
 from forge.fault_run.reset import LabSurvey
-from forge.frozen import Frozen
 from forge.spec.services import Service
 from forge.sweep.outcomes import Row
 from forge.sweep.selection import Experiment
+from praxis_frozen import Frozen
 
 
 class Layout(Frozen):

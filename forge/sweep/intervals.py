@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from forge.api.observations import Request
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 @dataclass(slots=True)

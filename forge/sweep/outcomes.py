@@ -15,9 +15,9 @@ from forge.app.systems.base import OWN_LAB, System
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.rejections import RateLimit, rate_limit, without_rate_limit
 from forge.fault_run.reset import LabSurvey, ResetMethod
-from forge.frozen import Frozen
 from forge.sweep.intervals import Interval
 from forge.sweep.selection import Experiment
+from praxis_frozen import Frozen
 
 _WHOLE_OUTAGE = 0.8
 

@@ -2,8 +2,8 @@
 
 import math
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object
+from praxis_frozen import Frozen
 
 _LONGEST_HOLD_S = 60.0
 _MARGIN_S = 5.0

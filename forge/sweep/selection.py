@@ -6,9 +6,9 @@ from dataclasses import field, replace
 from forge.api import fault_kinds
 from forge.errors import UsageError
 from forge.fault_run import patterns
-from forge.frozen import Frozen
 from forge.plan.faults.records import FaultMode, TargetType
 from forge.sweep.probe_times import ProbeHold
+from praxis_frozen import Frozen
 
 
 class OptIn(Frozen):

@@ -8,7 +8,7 @@ from dataclasses import field
 from typing import Any
 
 from forge.api import Faults, Item, ItemHealth, Snapshot, fault_kinds
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _SCALABLE = ("Deployment", "StatefulSet", "ReplicaSet")
 _RUNS = (ItemHealth.HEALTHY, ItemHealth.STARTING, ItemHealth.FAILING)

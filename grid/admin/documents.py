@@ -5,19 +5,18 @@ import hashlib
 import json
 import textwrap
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Final
 
 import yaml
 
 from grid.seal.grant import Grant
+from praxis_frozen import Frozen
 
 NAMESPACE: Final = "grid-system"
 DOMAIN: Final = "grid.internal"
 
 
-@dataclass(frozen=True, slots=True)
-class HostOptions:
+class HostOptions(Frozen):
     """The options for a site that runs on a machine without Kubernetes.
 
     Other sites reach the machine at `address`, and its processes bind the IP address `listen`.
@@ -36,8 +35,7 @@ class HostOptions:
         return self.role != "edge"
 
 
-@dataclass(frozen=True, slots=True)
-class SiteOptions:
+class SiteOptions(Frozen):
     """The settings for a new site, from the flags of `grid-admin init` or `join`.
 
     Attributes:

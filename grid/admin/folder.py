@@ -18,7 +18,6 @@ A site without Kubernetes has the files of `grid.admin.host_documents` in place 
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 
 import yaml
@@ -27,6 +26,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from grid import atomic
 from grid.admin import git
 from grid.contract.text import text_of
+from praxis_frozen import Frozen
 
 _MAX_BYTES = 1 << 20
 _MALFORMED = (ValueError, TypeError, LookupError, RecursionError, UnsupportedAlgorithm, yaml.YAMLError)
@@ -39,8 +39,7 @@ class AdminError(Exception):
     """
 
 
-@dataclass(frozen=True, slots=True)
-class GridFolder:
+class GridFolder(Frozen):
     """A grid's folder, whose files are read and written by relative name.
 
     `report` receives progress lines, such as one for each write, and `warn` receives warnings.

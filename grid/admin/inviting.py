@@ -1,6 +1,5 @@
 """`grid-admin request` and `invite`: a site asks, and the grid's CA certifies it."""
 
-from dataclasses import dataclass
 from datetime import datetime
 
 from cryptography import x509
@@ -28,10 +27,10 @@ from grid.crd.network import NetworkTrust
 from grid.mesh.site_trust import listed_grants
 from grid.seal.chain import authorities
 from grid.seal.grant import NO_GRANT, Grant
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class InviteOptions:
+class InviteOptions(Frozen):
     """The flags of `grid-admin invite`.
 
     Empty `seeds`, and a None in any other field, keep the value from the site's last invitation. An empty

@@ -7,7 +7,7 @@ both choose a model's entry here, so that they agree on its price.
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from decimal import Decimal
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final, Protocol
@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from msgspec import structs
 
 from grid.contract.spending import Prices
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from genai_prices.types import ModelInfo, ModelPrice, Provider
@@ -51,8 +52,7 @@ _WITHOUT_REGIONAL_MARKUP: Final = frozenset(
 )  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
-class Listing:
+class Listing(Frozen):
     """A model's entry in `genai-prices`.
 
     Attributes:

@@ -5,8 +5,10 @@ See `parse` and `write` for serialisation. Timestamps are Unix seconds.
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
+
+from praxis_frozen import Frozen
 
 # The candidates in a document's list. The rest are packed.
 MAX_CANDIDATES = 1_024
@@ -62,8 +64,7 @@ def is_identifier(text: str) -> bool:
         return False
 
 
-@dataclass(frozen=True, slots=True)
-class Credential:
+class Credential(Frozen):
     """A reference to the Secret key with a provider's API credential. It never contains the secret value.
 
     The last gateway before the provider adds that credential to each request.
@@ -75,8 +76,7 @@ class Credential:
     key: str
 
 
-@dataclass(frozen=True, slots=True)
-class Candidate:
+class Candidate(Frozen):
     """One model or tool at one provider, as an entry of a gateway's routing overlay.
 
     Attributes:
@@ -155,8 +155,7 @@ class Candidate:
         return self.external
 
 
-@dataclass(frozen=True, slots=True)
-class PackedCandidates:
+class PackedCandidates(Frozen):
     """The candidates that do not fit in an overlay's list, together with their compressed form.
 
     `text` is the compressed form. `digest` and `unpacked_bytes` describe the data before compression.
@@ -168,8 +167,7 @@ class PackedCandidates:
     unpacked_bytes: int
 
 
-@dataclass(frozen=True, slots=True)
-class Overlay:
+class Overlay(Frozen):
     """The ranked routing candidates that the operator publishes for one gateway, in document order.
 
     Attributes:
@@ -228,8 +226,7 @@ class Overlay:
         return self.valid_until - self.generated_at
 
 
-@dataclass(frozen=True, slots=True)
-class Scope:
+class Scope(Frozen):
     """The network, gateway and site that an overlay must be for. An empty field matches anything."""
 
     network: str = ""

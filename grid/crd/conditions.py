@@ -1,17 +1,16 @@
 """Build status conditions, keeping `lastTransitionTime` while the status is unchanged."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
 from grid.contract.instants import write_instant
 from grid.crd.base import Condition
+from praxis_frozen import Frozen
 
 # Longer condition messages are truncated.
 MAX_MESSAGE = 1024
 
 
-@dataclass(frozen=True, slots=True)
-class ConditionUpdate:
+class ConditionUpdate(Frozen):
     """The desired value of a condition. `holds` is None for Unknown, and `reason` is CamelCase."""
 
     type: str

@@ -6,8 +6,9 @@ A path such as `self.spending.unlimited` starts with a variable. As in an API se
 import json
 import operator
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
+
+from praxis_frozen import Frozen
 
 type Variables = Mapping[str, Any]
 
@@ -21,8 +22,7 @@ _OPERATORS: Final[dict[str, Callable[[Any, Any], object]]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Expression:
+class Expression(Frozen):
     """CEL text, and the function that gives the same result. `&`, `|` and `~` are its logical operators."""
 
     cel: str

@@ -2,8 +2,9 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import lru_cache
+
+from praxis_frozen import Frozen
 
 _SELECTOR = re.compile(r"\s*+([^\s{}]++)\s*+(?:\{(.*)\}\s*+)?", re.DOTALL)
 # The Gateway API inference extension writes values without quotes.
@@ -11,8 +12,7 @@ _MATCHER = re.compile(r'\s*+(\w++)\s*+(!?=)\s*+(?:"((?:[^"\\]|\\.)*+)"|([\w./:-]
 _ESCAPE = re.compile(r"\\(.)")
 
 
-@dataclass(frozen=True, slots=True)
-class Selector:
+class Selector(Frozen):
     """A metric and its (label, must equal, value) matchers. As in PromQL, a missing label is empty."""
 
     name: str

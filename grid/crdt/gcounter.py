@@ -6,7 +6,9 @@ Source: Shapiro et al. 2011, "A comprehensive study of CRDTs", 3.1.1.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from praxis_frozen import Frozen
 
 LIMIT = 2**63 - 1
 """The cap on a counter's value: the largest signed 64-bit integer, which other languages can read."""
@@ -18,8 +20,7 @@ A typical mesh has tens of sites.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class GCounter:
+class GCounter(Frozen):
     """A grow-only counter. `slots` maps each origin to its count, from 1 to LIMIT."""
 
     slots: Mapping[str, int] = field(default_factory=dict)

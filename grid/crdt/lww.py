@@ -5,11 +5,10 @@ commutative, associative and idempotent.
 Source: Shapiro et al. 2011, "A comprehensive study of CRDTs", 3.2.1.
 """
 
-from dataclasses import dataclass
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class Lww[T]:
+class Lww[T](Frozen):
     """A last-writer-wins register. A None value is a tombstone.
 
     `writer` is a site name. Revisions start at 1, and a writer never reuses one for a different value.

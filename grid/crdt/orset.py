@@ -9,14 +9,15 @@ A restarted writer must not reuse a dot, so `add` takes the highest persisted co
 """
 
 from collections.abc import Collection, Hashable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from praxis_frozen import Frozen
 
 type Dot = tuple[str, int]
 """The id of one add operation on an OR-Set: the site that added, and its count of adds, from 1."""
 
 
-@dataclass(frozen=True, slots=True)
-class Context:
+class Context(Frozen):
     """An OR-Set's record of which add operations a replica has seen, each identified as (origin, count).
 
     `upto` has each origin's highest count without a gap, and `beyond` has the adds that came after a gap.
@@ -56,8 +57,7 @@ class Context:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class OrSet[T: Hashable]:
+class OrSet[T: Hashable](Frozen):
     """An observed-remove set, in which an add wins over a concurrent remove.
 
     `dots` maps each item to the ids, as (origin, count), of the adds that put it there.

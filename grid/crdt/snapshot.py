@@ -6,11 +6,12 @@ over a size limit are dropped in name order, identically at every site.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from grid.crdt.gcounter import GCounter
 from grid.crdt.lww import Lww
 from grid.crdt.orset import OrSet
+from praxis_frozen import Frozen
 
 """The provider record type: any comparable, immutable value."""
 
@@ -25,16 +26,14 @@ type ShareKey = tuple[str, str]
 """The key of one site's replicated state: (network, origin site)."""
 
 
-@dataclass(frozen=True, slots=True)
-class Capability:
+class Capability(Frozen):
     """A model, tool or agent that a site offers, with the name that requests use for it."""
 
     kind: str
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class Share[P]:
+class Share[P](Frozen):
     """The providers, capabilities and tenant spend that one site replicates to the other sites.
 
     A provider's value is None once it is removed. Spend is in cents.
@@ -66,8 +65,7 @@ class Share[P]:
         return Share(providers, self.capabilities.merge(other.capabilities), spend)
 
 
-@dataclass(frozen=True, slots=True)
-class Snapshot[P]:
+class Snapshot[P](Frozen):
     """The replicated state of all known sites: one `Share` for each (network, origin site)."""
 
     shares: Mapping[ShareKey, Share[P]] = field(default_factory=dict)

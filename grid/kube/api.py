@@ -4,11 +4,11 @@ Objects are plain JSON dicts; `grid.crd` parses them into models.
 """
 
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from grid.contract.names import CRD_VERSION, GROUP
 from grid.contract.names import FIELD_MANAGER as FIELD_MANAGER  # noqa: PLC0414 (a re-export)
+from praxis_frozen import Frozen
 
 Document = dict[str, Any]
 
@@ -16,8 +16,7 @@ Document = dict[str, Any]
 WATCH_S = 60
 
 
-@dataclass(frozen=True, slots=True)
-class ResourceKind:
+class ResourceKind(Frozen):
     """A kind's API group, version and plural. `group` is empty for the core API."""
 
     name: str
@@ -55,16 +54,14 @@ EVENT = ResourceKind("Event", "events.k8s.io", "v1", "events", namespaced=True)
 _MAX_MESSAGE = 256
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectList:
+class ObjectList(Frozen):
     """The result of a list call, with the resourceVersion to start a watch from."""
 
     items: tuple[Document, ...]
     resource_version: str
 
 
-@dataclass(frozen=True, slots=True)
-class WatchEvent:
+class WatchEvent(Frozen):
     """One watch event. verb: ADDED, MODIFIED, DELETED or BOOKMARK."""
 
     verb: str

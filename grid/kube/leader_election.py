@@ -12,12 +12,12 @@ from dataclasses import dataclass, field
 
 from grid.contract.instants import write_instant
 from grid.kube.api import LEASE, Document, KubeApi, KubeError
+from praxis_frozen import Frozen
 
 log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class LeaseTiming:
+class LeaseTiming(Frozen):
     """Lease duration, renew deadline and retry period, as in client-go.
 
     `renew_s` must be less than `lease_s`, so that two replicas never lead at once.

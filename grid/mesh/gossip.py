@@ -47,6 +47,7 @@ from grid.swim.messages import (
     SuspicionRefuted,
 )
 from grid.swim.tuning import MAX_INLINE
+from praxis_frozen import Frozen
 
 REFRESH_S: Final = 10.0
 """The seconds after which unchanged state is published again, so that peers see it as fresh."""
@@ -243,8 +244,7 @@ class GossipReceiver:
         self._offered[site], self._all = tuple(capacities), None
 
 
-@dataclass(frozen=True, slots=True)
-class LocalSiteInfo:
+class LocalSiteInfo(Frozen):
     """The metadata, gateway address (`host:port` or empty) and leaf certificate that this site gossips."""
 
     said: SiteMetadata = field(default_factory=SiteMetadata)

@@ -1,6 +1,6 @@
 """The providers, members and mesh status that gossip supplies to the reconcile loop."""
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 
 from grid.contract.overlay import Credential
@@ -8,6 +8,7 @@ from grid.contract.spending import Prices
 from grid.scoring.health import ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
 from grid.seal.grant import Grant
+from praxis_frozen import Frozen
 
 # How long a report on a provider stays fresh by default.
 FRESH_FOR_S = 30.0
@@ -21,8 +22,7 @@ class Drain(StrEnum):
     ALL = "all"
 
 
-@dataclass(frozen=True, slots=True)
-class ProviderCapacity:
+class ProviderCapacity(Frozen):
     """One provider at one site, with its models, health and load, as it is gossiped and scored.
 
     Attributes:
@@ -97,8 +97,7 @@ class SignatureResult(StrEnum):
     REJECTED = "SignatureRejected"
 
 
-@dataclass(frozen=True, slots=True)
-class SiteMetadata:
+class SiteMetadata(Frozen):
     """The role and location that a site gossips. Unset fields are empty."""
 
     role: str = ""
@@ -108,8 +107,7 @@ class SiteMetadata:
     server_name: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class SiteMember:
+class SiteMember(Frozen):
     """A site's membership state, the local time it began, and its gossiped gateway address and metadata.
 
     grant: the region, zone and labels in the site's certificate; None unless it has gossiped a certificate
@@ -124,8 +122,7 @@ class SiteMember:
     grant: Grant | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class MeshStatus:
+class MeshStatus(Frozen):
     """The state of the local site's gossip in one network.
 
     Attributes:

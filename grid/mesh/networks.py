@@ -27,6 +27,7 @@ from grid.seal.aead import Keyring
 from grid.swim.codec import EncodeError
 from grid.swim.node import NodeCheckpoint, SwimNode
 from grid.swim.tuning import DEFAULT, Tuning, tuned
+from praxis_frozen import Frozen
 
 log = logging.getLogger(__name__)
 KEY_MISSING: Final = MeshStatus(
@@ -38,8 +39,7 @@ POLL_S: Final = 10.0
 """The seconds between reads of the gossip key's Secret. RBAC allows a get by name but no watch."""
 
 
-@dataclass(frozen=True, slots=True)
-class NetworkConfig:
+class NetworkConfig(Frozen):
     """The gossip settings from one GridNetwork's spec."""
 
     uid: str
@@ -89,8 +89,7 @@ def running_status(config: NetworkConfig) -> MeshStatus:
     return MeshStatus(running=True, reason="SeedsUnusable", message=message)
 
 
-@dataclass(frozen=True, slots=True)
-class NodeEnvironment:
+class NodeEnvironment(Frozen):
     """The local site's identity and dependencies, shared by its SWIM nodes.
 
     address: the advertised address.

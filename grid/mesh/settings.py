@@ -1,10 +1,9 @@
 """The operator's process-level gossip settings."""
 
-from dataclasses import dataclass
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class GatewayService:
+class GatewayService(Frozen):
     """The Service and port through which other sites reach the local gateway."""
 
     namespace: str
@@ -12,8 +11,7 @@ class GatewayService:
     port: int
 
 
-@dataclass(frozen=True, slots=True)
-class MeshSettings:
+class MeshSettings(Frozen):
     """The gossip bind address and related settings.
 
     advertise: the address given to peers; empty uses the bind address.

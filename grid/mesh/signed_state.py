@@ -22,6 +22,7 @@ from grid.seal.grant import Grant
 from grid.seal.signature import SigningKey, verify_signature
 from grid.seal.trust import LeafCertificate, parse_leaf, verify
 from grid.swim.messages import FactReceived, Lane
+from praxis_frozen import Frozen
 
 SIGNED_CONDITION: Final = "StateSigned"
 """The type of the GridSite condition that records whether a site's gossip is signed.
@@ -69,8 +70,7 @@ def verify_state(
     return {lane: replace(state, lane=lane, payload=payload) for lane, payload in payloads.items()}
 
 
-@dataclass(frozen=True, slots=True)
-class SignaturePolicy:
+class SignaturePolicy(Frozen):
     """How a site's gossip is verified: by its pins or CA identity, and whether it must be signed.
 
     If `required` is None, signatures become mandatory once the site has signed.

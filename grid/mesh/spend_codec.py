@@ -6,13 +6,14 @@ which older operators ignore, relay and include when they verify a signature.
 
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 import msgspec
 from msgspec import msgpack
 
 from grid.mesh.lanes import Count, Name, Word
+from praxis_frozen import Frozen
 
 ALL_TIME: Final = ""
 type SpendKey = tuple[str, str]
@@ -37,8 +38,7 @@ class Stamp(msgspec.Struct, frozen=True, order=True, array_like=True):
         return self.counted_at_ms // 1000
 
 
-@dataclass(frozen=True, slots=True)
-class Receipt:
+class Receipt(Frozen):
     """The last spend totals that a peer received from one leader of a site, with their version.
 
     The peer sends them back to the site's next leader, which may have lost its ledger.
@@ -48,8 +48,7 @@ class Receipt:
     cents: Amounts
 
 
-@dataclass(frozen=True, slots=True)
-class SpendGossip:
+class SpendGossip(Frozen):
     """The tenant spend that one site gossips to the others, in cents.
 
     Attributes:

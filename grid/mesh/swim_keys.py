@@ -7,18 +7,17 @@ data.previous   32 raw bytes, optional; only decrypts, during rotation
 import base64
 import binascii
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
 from grid.crd.base import SecretRef
 from grid.seal.aead import Keyring, KeyUnusable
+from praxis_frozen import Frozen
 
 KEY: Final = "key"
 PREVIOUS: Final = "previous"
 
 
-@dataclass(frozen=True, slots=True)
-class KeyProblem:
+class KeyProblem(Frozen):
     """The condition reason and message for an unusable gossip key."""
 
     reason: str

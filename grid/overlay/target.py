@@ -1,10 +1,11 @@
 """Input and result types for overlay rendering."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from grid.contract.overlay import Overlay
 from grid.scoring.offer import GatewayView
+from praxis_frozen import Frozen
 
 # How long an overlay stays valid without renewal.
 DEFAULT_MAX_AGE_S = 300.0
@@ -12,8 +13,7 @@ DEFAULT_MAX_AGE_S = 300.0
 SHORTEST_MAX_AGE_S = 10.0
 
 
-@dataclass(frozen=True, slots=True)
-class OverlayTarget:
+class OverlayTarget(Frozen):
     """The gateway that an overlay is rendered for.
 
     Attributes:
@@ -31,8 +31,7 @@ class OverlayTarget:
     budget_resets: Mapping[str, int] = field(default_factory=dict, hash=False)
 
 
-@dataclass(frozen=True, slots=True)
-class RenderedOverlay:
+class RenderedOverlay(Frozen):
     """A gateway's rendered overlay, with its diagnostics.
 
     Attributes:

@@ -5,12 +5,12 @@ the `verb` values in metrics and logs.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
+from praxis_frozen import Frozen
 
-@dataclass(frozen=True, slots=True)
-class WriteStatus:
+
+class WriteStatus(Frozen):
     """Replace the status of a cluster-scoped resource."""
 
     kind: str
@@ -18,8 +18,7 @@ class WriteStatus:
     status: Mapping[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
-class WriteOverlay:
+class WriteOverlay(Frozen):
     """An action: write a gateway's overlay ConfigMap.
 
     Attributes:
@@ -46,8 +45,7 @@ class WriteOverlay:
     known: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class WriteTopology:
+class WriteTopology(Frozen):
     """Write a gateway's topology ConfigMap. owner: the GridNetwork's (name, uid)."""
 
     namespace: str
@@ -57,16 +55,14 @@ class WriteTopology:
     data: Mapping[str, str]
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveOverlay:
+class RemoveOverlay(Frozen):
     """Delete the overlay or topology ConfigMap of a gateway that no network references."""
 
     namespace: str
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class Emit:
+class Emit(Frozen):
     """An action: record a Kubernetes Event about a resource."""
 
     kind: str
@@ -77,8 +73,7 @@ class Emit:
     warning: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class WriteSite:
+class WriteSite(Frozen):
     """An action: apply the operator's fields of a GridSite, preserving those of other field managers.
 
     Attributes:
@@ -93,8 +88,7 @@ class WriteSite:
     version: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveSite:
+class RemoveSite(Frozen):
     """Delete an auto-discovered GridSite whose site is gone, unless it has changed since *version*."""
 
     name: str

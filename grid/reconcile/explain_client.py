@@ -3,12 +3,11 @@
 Only the leader has rankings, so the client finds its Pod through the Lease.
 """
 
-from dataclasses import dataclass
-
 import aiohttp
 
 from grid.contract.names import OPERATOR_LEASE
 from grid.kube.api import LEASE, POD, KubeApi, KubeError
+from praxis_frozen import Frozen
 
 LEASE_NAME = OPERATOR_LEASE
 _ADMIN_PORT = 9090
@@ -23,8 +22,7 @@ class ExplainRejected(ExplainError):
     """The operator responded to an explain request with an error."""
 
 
-@dataclass(frozen=True, slots=True)
-class ExplainRequest:
+class ExplainRequest(Frozen):
     """The gateway to explain. An empty `model` selects all models."""
 
     network: str

@@ -5,7 +5,7 @@ were made. The spend stamps of peers and the times in a gateway's status are on 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import Final
 
@@ -22,6 +22,7 @@ from grid.mesh.spend_codec import SpendGossip
 from grid.scoring.health import HealthState
 from grid.scoring.signals import Signals
 from grid.seal.expiry import Expiry
+from praxis_frozen import Frozen
 
 # The key of the CA in SITE_SECRET.
 CA_KEY = "ca.crt"
@@ -30,8 +31,7 @@ NO_ANSWER: Final = "no_answer"
 UNTRUSTED: Final = "untrusted"
 
 
-@dataclass(frozen=True, slots=True)
-class MetricsSample:
+class MetricsSample(Frozen):
     """The load signals from one scrape of a provider's metrics, with a sequence number and the sample time.
 
     waiting, running: the numbers of queued and of running requests. `waiting` is None if it is unknown.
@@ -48,8 +48,7 @@ class MetricsSample:
     note: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class DiscoveredModels:
+class DiscoveredModels(Frozen):
     """The models that a provider's server lists.
 
     Attributes:
@@ -87,8 +86,7 @@ class TlsResult(StrEnum):
     CONNECT_TIMEOUT = "ConnectTimeout"
 
 
-@dataclass(frozen=True, slots=True)
-class IdentityCheck:
+class IdentityCheck(Frozen):
     """The result of checking the local certificate, with an error message if it failed."""
 
     found: TlsResult
@@ -98,8 +96,7 @@ class IdentityCheck:
 CONNECTION_ERRORS = frozenset({TlsResult.CONNECTION_FAILED, TlsResult.CONNECT_TIMEOUT})
 
 
-@dataclass(frozen=True, slots=True)
-class SiteProbe:
+class SiteProbe(Frozen):
     """A site's latest probe result and its count of consecutive successes or failures.
 
     at: when the probe finished.
@@ -112,8 +109,7 @@ class SiteProbe:
     ever_connected: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class StoredOverlay:
+class StoredOverlay(Frozen):
     """An overlay ConfigMap as observed.
 
     text: None if the data key is missing.
@@ -133,8 +129,7 @@ class StoredOverlay:
     resource_version: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class StoredTopology:
+class StoredTopology(Frozen):
     """A topology ConfigMap as observed. `network` and `gateway` are label values."""
 
     network: str
@@ -144,8 +139,7 @@ class StoredTopology:
     has_grid_id: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ObservedState:
+class ObservedState(Frozen):
     """Everything that one reconcile reads.
 
     site, namespace: the operator's own.

@@ -1,7 +1,7 @@
 """Read the operator's process settings from environment variables. Policy comes from the CRDs."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 
 from grid.contract.names import PROBE_SECRET
@@ -13,14 +13,14 @@ from grid.mesh.addresses import is_numeric, split
 from grid.mesh.settings import GatewayService, MeshSettings
 from grid.reconcile.observe.probe_credentials import DEFAULT_FOLDER
 from grid.telemetry.binding import may_bind
+from praxis_frozen import Frozen
 
 
 class SettingsInvalid(Exception):
     """An environment variable is missing or invalid."""
 
 
-@dataclass(frozen=True, slots=True)
-class OperatorSettings:
+class OperatorSettings(Frozen):
     """The operator's process settings.
 
     site: the local site's name, from GRID_SITE. A pinned certificate must have it as its common name.

@@ -17,10 +17,11 @@ hold-down, it counts as overloaded.
 """
 
 import math
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 
 from grid.contract.overlay import Admission
+from praxis_frozen import Frozen
 
 
 class AdmissionReason(StrEnum):
@@ -60,8 +61,7 @@ _OPEN, _AWAITING, _OVERLOADED = (
 _NEW_AND_EXISTING, _EXISTING_ONLY = Admission.NEW_AND_EXISTING, Admission.EXISTING_ONLY
 
 
-@dataclass(frozen=True, slots=True)
-class HysteresisPolicy:
+class HysteresisPolicy(Frozen):
     """The load thresholds (0..1) and delays (seconds) for closing a provider and reopening it.
 
     missing: the admission state of a provider whose metrics have no load signal.
@@ -81,8 +81,7 @@ def instantaneous(policy: HysteresisPolicy) -> HysteresisPolicy:
     return replace(policy, exit=policy.enter, failures=1, successes=1, minimum_state_s=0.0, hold_down_s=0.0)
 
 
-@dataclass(frozen=True, slots=True)
-class LoadSample:
+class LoadSample(Frozen):
     """One load measurement.
 
     number: a sequence number, so that a repeated sample counts once.
@@ -93,8 +92,7 @@ class LoadSample:
     pressure: float | None
 
 
-@dataclass(frozen=True, slots=True)
-class AdmissionLimit:
+class AdmissionLimit(Frozen):
     """An admission state that is forced on a provider whatever its load, and the reason for it.
 
     A drain, failed health checks or a stale report sets such a limit.
@@ -104,8 +102,7 @@ class AdmissionLimit:
     reason: AdmissionReason
 
 
-@dataclass(frozen=True, slots=True)
-class AdmissionState:
+class AdmissionState(Frozen):
     """A provider's admission state, with the counts of load samples that decide its next change.
 
     Attributes:

@@ -6,9 +6,9 @@ reaches it without a queue, and it expires.
 """
 
 import math
-from dataclasses import dataclass
 
 from grid.contract.overlay import MAX_CONCURRENCY
+from praxis_frozen import Frozen
 
 # An estimate lasts this long after the last queue. A peak counts for one to two such periods.
 MEMORY_S = 180.0
@@ -22,8 +22,7 @@ PROBE_AFTER_S = 30.0
 _SIGNIFICANT_BITS = 4
 
 
-@dataclass(frozen=True, slots=True)
-class LearnedConcurrency:
+class LearnedConcurrency(Frozen):
     """An estimate of how many requests a server runs at once, with the observations behind it.
 
     Attributes:

@@ -9,10 +9,10 @@ near.
 from dataclasses import dataclass, field
 
 from grid.contract.overlay import Tier
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class SiteLocation:
+class SiteLocation(Frozen):
     """A site's location. Unset fields are empty, and zones are compared only within a region."""
 
     site: str

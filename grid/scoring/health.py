@@ -7,8 +7,10 @@ A degraded provider responds with errors; an unavailable one does not respond. T
 selects which, and switching between the two takes another full streak. Providers start as pending.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
+
+from praxis_frozen import Frozen
 
 
 class ProbeResult(StrEnum):
@@ -36,16 +38,14 @@ _FAILED = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class HealthThresholds:
+class HealthThresholds(Frozen):
     """Consecutive probe results needed to become unhealthy and healthy."""
 
     failures: int = 3
     successes: int = 2
 
 
-@dataclass(frozen=True, slots=True)
-class HealthState:
+class HealthState(Frozen):
     """A provider's health phase, with the counts of health probe results that decide its next change.
 
     Attributes:

@@ -13,10 +13,10 @@ already balances the load by its own request counts.
 """
 
 import math
-from dataclasses import dataclass
 
 from grid.contract.overlay import FULL_PERCENT
 from grid.scoring.signals import Signals, Weights
+from praxis_frozen import Frozen
 
 STEPS = (10, 25, 50, FULL_PERCENT)
 RECOVERY_STEP_S = 20.0
@@ -29,8 +29,7 @@ _FULL_QUEUE = 50
 _KV_WELL_USED = 0.85
 
 
-@dataclass(frozen=True, slots=True)
-class LoadWeight:
+class LoadWeight(Frozen):
     """The percentage of its traffic weight that a provider keeps under load, and the state behind it.
 
     Attributes:

@@ -1,7 +1,7 @@
 """The inputs to ranking: one model or tool at a provider (Offer), and a gateway's situation (GatewayView)."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 
 from grid.contract.overlay import FULL_PERCENT, Admission, Credential
@@ -9,6 +9,7 @@ from grid.scoring.admission import AdmissionReason
 from grid.scoring.distance import SiteLocation
 from grid.scoring.health import ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
+from praxis_frozen import Frozen
 
 
 class Freshness(StrEnum):
@@ -29,8 +30,7 @@ class GatewayProfile(StrEnum):
     WORKLOAD = "workload"
 
 
-@dataclass(frozen=True, slots=True)
-class Offer:
+class Offer(Frozen):
     """One model or tool of one provider, as an input to ranking that is the same for every gateway.
 
     Attributes:
@@ -82,8 +82,7 @@ class Offer:
         return self.residence or self.place
 
 
-@dataclass(frozen=True, slots=True)
-class GatewayView:
+class GatewayView(Frozen):
     """A gateway's location, site labels and profile. Without a GridSite, location and labels are empty.
 
     site_error: why the gateway's sovereignty zone is unknown, or "". With an error, it gets no candidates.

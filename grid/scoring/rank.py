@@ -11,7 +11,7 @@ An open paid API is no reason to keep one of the grid's own servers closed, if t
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import StrEnum
 from operator import attrgetter
 from typing import NamedTuple
@@ -22,6 +22,7 @@ from grid.scoring.constraints import Refusal, admitted, refuse
 from grid.scoring.distance import TierCache
 from grid.scoring.offer import Freshness, GatewayView, Offer
 from grid.scoring.signals import LOCALITY, BackendKind, Weights
+from praxis_frozen import Frozen
 
 # About 2% of the maximum score, which is typical noise between scrapes.
 DEAD_BAND = 0.25
@@ -34,8 +35,7 @@ class RoutingOrder(StrEnum):
     SCORE_FIRST = "scoreFirst"
 
 
-@dataclass(frozen=True, slots=True)
-class RankingPolicy:
+class RankingPolicy(Frozen):
     """A network's settings for ranking providers: the sort order and the weights of the score.
 
     `dead_band` is the score difference that two candidates must exceed to swap their previous ranks.
@@ -68,8 +68,7 @@ class RejectedOffer(NamedTuple):
 type Row = tuple[int, int, float, int, str, Offer]
 
 
-@dataclass(frozen=True, slots=True)
-class RankingContext:
+class RankingContext(Frozen):
     """The inputs that all of one gateway's rankings share: its location, policy and cached locality tiers."""
 
     view: GatewayView
@@ -83,8 +82,7 @@ class RankingContext:
         return ScoredOffer(offer, admitted(offer, self.view), tier, score, offer.freshness is _FRESH)
 
 
-@dataclass(frozen=True, slots=True)
-class Ranking:
+class Ranking(Frozen):
     """The providers (offers) of one model or tool that a gateway may use, best first, and the excluded ones.
 
     refused: offers rejected by a constraint, sorted by stable id.

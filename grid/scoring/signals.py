@@ -6,10 +6,10 @@ A missing signal scores a neutral 0.5. Only locality depends on the gateway, so 
 per provider.
 """
 
-from dataclasses import dataclass
 from enum import StrEnum
 
 from grid.contract.overlay import Tier
+from praxis_frozen import Frozen
 
 NEUTRAL = 0.5
 # The P99 latency and the price per 1,000 input tokens that score zero.
@@ -43,8 +43,7 @@ LOCALITY: dict[BackendKind, dict[Tier, float]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Signals:
+class Signals(Frozen):
     """A provider's load, latency and cost. None means not measured.
 
     queue, kv_cache, prefix_hit: the used share of the queue and of the KV cache, and the prefix cache hit
@@ -59,8 +58,7 @@ class Signals:
     cost_usd_per_1k: float | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Weights:
+class Weights(Frozen):
     """The non-negative weight of each signal in the score."""
 
     locality: float = 3.0
@@ -80,8 +78,7 @@ PRESETS: dict[str, Weights] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Score:
+class Score(Frozen):
     """A provider's ranking score, split into the weighted part of each signal. `total` is their sum."""
 
     locality: float

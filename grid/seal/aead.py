@@ -11,12 +11,13 @@ Nonces are 96 random bits, so a key may encrypt 2**32 messages (collision chance
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from praxis_frozen import Frozen
 
 MAGIC: Final = b"GRID"
 VERSION: Final = 1
@@ -46,8 +47,7 @@ class KeyUnusable(ValueError):
     """A gossip key is invalid. The message never contains key material."""
 
 
-@dataclass(frozen=True, slots=True)
-class DecryptedMessage:
+class DecryptedMessage(Frozen):
     """Decrypted plaintext and the index of the key that decrypted it; 0 is the primary key."""
 
     text: bytes

@@ -4,7 +4,6 @@ Name constraints are enforced, so a site can hold a CA of its own that issues on
 """
 
 import functools
-from dataclasses import dataclass
 from typing import Final
 
 from cryptography import x509
@@ -13,12 +12,12 @@ from cryptography.x509.verification import Criticality, ExtensionPolicy, PolicyB
 
 from grid.seal.grant import NO_GRANT, Grant, read_grant
 from grid.seal.trust import CertificateRejection, parse_leaf
+from praxis_frozen import Frozen
 
 _MAX_CHAIN: Final = 4
 
 
-@dataclass(frozen=True, slots=True)
-class CaIdentity:
+class CaIdentity(Frozen):
     """The DNS name that a site's certificate must have, and the PEM `bundle` of CAs that may issue it."""
 
     bundle: str

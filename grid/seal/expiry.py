@@ -1,10 +1,11 @@
 """Find when a site's certificate and its CA expire, and when to warn of that. No I/O."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from cryptography import x509
+
+from praxis_frozen import Frozen
 
 SITE: Final = "site"
 CA: Final = "ca"
@@ -13,8 +14,7 @@ _DAY_S: Final = 86_400.0
 _NOTICE_S: Final = {SITE: 30 * _DAY_S, CA: 90 * _DAY_S}
 
 
-@dataclass(frozen=True, slots=True)
-class Expiry:
+class Expiry(Frozen):
     """When a certificate expires and when to start warning of it, in Unix seconds.
 
     `certificate` is SITE or CA.

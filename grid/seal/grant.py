@@ -5,11 +5,12 @@ subject of the certificate that the grid's CA signed, because an alternative nam
 certificate's name constraints. The site can issue certificates below that one, but they do not count.
 """
 
-from dataclasses import dataclass
 from typing import Final
 from urllib.parse import parse_qsl, urlencode
 
 from cryptography import x509
+
+from praxis_frozen import Frozen
 
 DESCRIPTION: Final = x509.ObjectIdentifier("2.5.4.13")
 MAX_GRANT_LENGTH: Final = 1024  # X.520's bound for a description
@@ -17,8 +18,7 @@ _PREFIX: Final = "urn:praxis-grid:grant:"
 _LABEL: Final = "label."
 
 
-@dataclass(frozen=True, slots=True)
-class Grant:
+class Grant(Frozen):
     """The region, zone and sorted labels that the grid's CA or administrator has assigned to a site.
 
     An empty field was not assigned.

@@ -8,13 +8,14 @@ import hashlib
 import hmac
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NewType
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
+
+from praxis_frozen import Frozen
 
 Fingerprint = NewType("Fingerprint", str)
 """64 lower-case hex digits: SHA-256 of a certificate's DER."""
@@ -35,8 +36,7 @@ class CertificateRejection(StrEnum):
     NO_PINS = "NoPins"
 
 
-@dataclass(frozen=True, slots=True)
-class LeafCertificate:
+class LeafCertificate(Frozen):
     """A leaf certificate's fingerprint, subject common name (or "") and validity in Unix seconds."""
 
     fingerprint: Fingerprint

@@ -7,9 +7,9 @@ Sources: SWIM 2002, 4.1, and memberlist's TransmitLimitedQueue.
 """
 
 from collections.abc import Container
-from dataclasses import dataclass
 
 from grid.swim.messages import Lane
+from praxis_frozen import Frozen
 
 LANES = tuple(Lane)
 UPDATES_SHARE = 4
@@ -21,8 +21,7 @@ space.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class RetransmitLimit:
+class RetransmitLimit(Frozen):
     """How many times a node sends each gossip update.
 
     `own` applies to updates about `site`, which at first only this node has, and `each` to all others.

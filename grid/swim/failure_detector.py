@@ -11,6 +11,7 @@ from grid.swim.sampling import RandomSource, sample
 from grid.swim.sender import MessageSender, OutgoingMessage
 from grid.swim.tuning import MAX_RELAYS, Tuning, indirect_probes
 from grid.swim.view import MembershipView
+from praxis_frozen import Frozen
 
 SEQ_MASK = 2**32 - 1
 
@@ -31,8 +32,7 @@ class PendingProbe:
     is_acked: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class IndirectProbe:
+class IndirectProbe(Frozen):
     """A ping that this node sent to the site `about` on behalf of another member.
 
     `address` and `seq` are those of the requester, to which an ack is relayed if it arrives before `until`.

@@ -13,6 +13,8 @@ from enum import IntEnum
 from math import inf
 from zlib import crc32
 
+from praxis_frozen import Frozen
+
 
 class MemberState(IntEnum):
     """Membership states, in order of precedence within one incarnation."""
@@ -27,8 +29,7 @@ class MemberState(IntEnum):
         return self >= MemberState.DEAD
 
 
-@dataclass(frozen=True, slots=True)
-class MemberUpdate:
+class MemberUpdate(Frozen):
     """An Alive, Suspect, Dead or Left update about one member.
 
     address: its advertised `host:port`.

@@ -1,9 +1,9 @@
 """SWIM wire messages, membership events, and the I/O requests that a node returns to its transport."""
 
-from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 
 from grid.swim.members import MemberUpdate
+from praxis_frozen import Frozen
 
 
 class MessageKind(IntEnum):
@@ -28,8 +28,7 @@ class Lane(IntEnum):
     METADATA = 4
 
 
-@dataclass(frozen=True, slots=True)
-class Fact:
+class Fact(Frozen):
     """A versioned payload that one site (`origin`) published on one gossip channel (`lane`).
 
     revision: counts the origin's writes to the lane.
@@ -45,8 +44,7 @@ class Fact:
     payload: bytes | None
 
 
-@dataclass(frozen=True, slots=True)
-class Message:
+class Message(Frozen):
     """A decoded SWIM message.
 
     kind: None if unknown to this version; the updates and facts still apply.
@@ -73,23 +71,20 @@ class DecodeFailure(StrEnum):
     MALFORMED = "text_malformed"
 
 
-@dataclass(frozen=True, slots=True)
-class SendTo:
+class SendTo(Frozen):
     """Request to encrypt `text` and send it as one datagram."""
 
     address: str
     text: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class WakeAt:
+class WakeAt(Frozen):
     """Request to call `tick` at `instant`, replacing the previous timer."""
 
     instant: float
 
 
-@dataclass(frozen=True, slots=True)
-class StartPushPull:
+class StartPushPull(Frozen):
     """A SWIM node's request that its transport exchange full state with `address` over TCP (push/pull).
 
     The transport sends the result of the node's `offer`, and passes the peer's response to its `merge`.
@@ -98,50 +93,43 @@ class StartPushPull:
     address: str
 
 
-@dataclass(frozen=True, slots=True)
-class MemberUp:
+class MemberUp(Frozen):
     """A member joined, or came back after failing or leaving."""
 
     site: str
     address: str
 
 
-@dataclass(frozen=True, slots=True)
-class MemberSuspect:
+class MemberSuspect(Frozen):
     """A member missed a probe and has not refuted the suspicion yet."""
 
     site: str
 
 
-@dataclass(frozen=True, slots=True)
-class MemberAlive:
+class MemberAlive(Frozen):
     """A suspected member refuted the suspicion."""
 
     site: str
 
 
-@dataclass(frozen=True, slots=True)
-class MemberDown:
+class MemberDown(Frozen):
     site: str
 
 
-@dataclass(frozen=True, slots=True)
-class MemberLeft:
+class MemberLeft(Frozen):
     """A member left voluntarily."""
 
     site: str
 
 
-@dataclass(frozen=True, slots=True)
-class MemberChanged:
+class MemberChanged(Frozen):
     """A member restarted or changed its address."""
 
     site: str
     address: str
 
 
-@dataclass(frozen=True, slots=True)
-class MemberForgotten:
+class MemberForgotten(Frozen):
     """A dead or departed member was removed from the membership list, with the values that it gossiped.
 
     That happens when its entry expires, or when a full list needs room for a new member.
@@ -150,8 +138,7 @@ class MemberForgotten:
     site: str
 
 
-@dataclass(frozen=True, slots=True)
-class FactReceived:
+class FactReceived(Frozen):
     """An event: a newer revision of a value (fact) that another site gossips has arrived.
 
     `changed` is False if the payload has the same bytes as before.
@@ -164,15 +151,13 @@ class FactReceived:
     changed: bool
 
 
-@dataclass(frozen=True, slots=True)
-class SuspicionRefuted:
+class SuspicionRefuted(Frozen):
     """This node incremented its incarnation to refute an update about itself."""
 
     incarnation: int
 
 
-@dataclass(frozen=True, slots=True)
-class NameConflict:
+class NameConflict(Frozen):
     """Another live node uses this node's site name."""
 
     address: str
@@ -192,8 +177,7 @@ type Event = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Notify:
+class Notify(Frozen):
     event: Event
 
 

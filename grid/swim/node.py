@@ -6,7 +6,6 @@ address come from its authenticated message, not from the packet's source.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
 from grid.swim.anti_entropy import AntiEntropy
 from grid.swim.codec import MAX_COUNT, decode, decode_exchange
@@ -19,6 +18,7 @@ from grid.swim.sampling import RandomSource, sample, shuffled
 from grid.swim.sender import MessageSender
 from grid.swim.tuning import MAX_ADDRESSES, Tuning, fanout
 from grid.swim.view import MembershipView
+from praxis_frozen import Frozen
 
 LEAVE_COPIES = 8
 """The fewest members to which a leaving node announces its departure, if it knows that many.
@@ -27,8 +27,7 @@ At 5% packet loss, all copies are lost once in 10**10 times.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class NodeCheckpoint:
+class NodeCheckpoint(Frozen):
     """The state that a SWIM node saves for a restart: its incarnation, gossip revisions and known peers.
 
     `peers` has the addresses of live members first.

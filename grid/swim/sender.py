@@ -5,7 +5,6 @@ A message to a suspect or dead member starts with that update, so the member can
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from grid.swim.codec import SECTION_BYTES, head, sections
 from grid.swim.facts import StoredFact
@@ -14,13 +13,13 @@ from grid.swim.messages import Message, MessageKind, SendTo
 from grid.swim.sampling import RandomSource, sample
 from grid.swim.tuning import MAX_EXCHANGE, MAX_OFFER, MAX_TEXT
 from grid.swim.view import MembershipView
+from praxis_frozen import Frozen
 
 WELCOME_MEMBERS = 64
 """How many random members a node considers for its reply to a join. No more fit in one datagram."""
 
 
-@dataclass(frozen=True, slots=True)
-class OutgoingMessage:
+class OutgoingMessage(Frozen):
     """The destination and header of a message. `first` is an encoded update to put before all others."""
 
     kind: MessageKind

@@ -4,8 +4,9 @@ Most timeouts derive from the probe interval, so one setting adapts a simulation
 """
 
 import math
-from dataclasses import dataclass
 from typing import Final
+
+from praxis_frozen import Frozen
 
 MAX_TEXT: Final = 1367
 """Maximum plaintext bytes per datagram: 1,400 minus 33 for encryption. Must match `seal.aead`."""
@@ -51,8 +52,7 @@ value is chosen so that each site's state goes out five times in 10 s.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Tuning:
+class Tuning(Frozen):
     """SWIM protocol parameters.
 
     probe_interval_s: the protocol period.

@@ -4,12 +4,13 @@ Documents must pass the same `parse` as in the gateway. The last one written is 
 rollbacks and file drift.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 
 from grid.contract.overlay import Overlay, Scope
 from grid.contract.parse import parse
 from grid.contract.reasons import OverlayRejected, RejectReason
+from praxis_frozen import Frozen
 
 
 class SyncOutcome(StrEnum):
@@ -22,8 +23,7 @@ class SyncOutcome(StrEnum):
     RESTORED = "restored"
 
 
-@dataclass(frozen=True, slots=True)
-class SyncState:
+class SyncState(Frozen):
     """The syncer's state: the last valid overlay, and any current problem with the ConfigMap.
 
     good, overlay: the bytes and parsed form of the last valid overlay; None before the first.
@@ -39,8 +39,7 @@ class SyncState:
     problem: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class SyncStep:
+class SyncStep(Frozen):
     """One decision of overlay-sync: its next state, and the bytes to write to the overlay file, if any.
 
     `detail` is the reason if the ConfigMap's overlay was rejected.

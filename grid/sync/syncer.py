@@ -24,6 +24,7 @@ from grid.sync.state import (
     on_delete,
     on_document,
 )
+from praxis_frozen import Frozen
 
 log = logging.getLogger(__name__)
 RECHECK_S = 2.0
@@ -33,8 +34,7 @@ _GOOD_STREAM_S = 30.0
 _SHORT_STREAM_S = 1.0
 
 
-@dataclass(frozen=True, slots=True)
-class OverlaySource:
+class OverlaySource(Frozen):
     """The ConfigMap and key to sync to a file, and the network, gateway and site that it must be for."""
 
     namespace: str

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from aiohttp import web
 
 from grid.telemetry.metrics import CONTENT_TYPE, Metrics
+from praxis_frozen import Frozen
 
 _JSON = "application/json"
 _TEXT = "text/plain; charset=utf-8"
@@ -22,8 +23,7 @@ _INDEX = web.AppKey("index", str)
 _OPEN_PATHS = frozenset({"/livez", "/readyz", "/metrics"})
 
 
-@dataclass(frozen=True, slots=True)
-class AdminResponse:
+class AdminResponse(Frozen):
     """An admin endpoint's response, sent with `Cache-Control: no-store`."""
 
     status: int = 200
@@ -31,8 +31,7 @@ class AdminResponse:
     content_type: str = _TEXT
 
 
-@dataclass(frozen=True, slots=True)
-class AdminRoute:
+class AdminRoute(Frozen):
     """An admin endpoint. `answer` receives the request body, and must do no I/O.
 
     refresh: awaited before each answer, to fetch state from another process.

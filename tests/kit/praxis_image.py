@@ -25,6 +25,7 @@ def prepared(engine: Engine, context: Path) -> str:
         "README.md",
         "hatch_build.py",
         "pyproject.toml",
+        "praxis_frozen.py",
         "praxis_shared_names.py",
         "praxis_startup.py",
         "pytest_praxis_forge.py",

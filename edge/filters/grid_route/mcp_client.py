@@ -3,7 +3,6 @@
 import json
 import random
 from contextlib import AbstractAsyncContextManager, suppress
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from edge.routing.mcp_message import KNOWN_VERSIONS
@@ -11,6 +10,7 @@ from edge.routing.mcp_response import MAX_BYTES, Json, ResponseReader, listed_to
 from edge.wire.messages import Request
 from edge.wire.pool import Cluster, Endpoint
 from grid.telemetry.version import version
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     import aiohttp
@@ -20,8 +20,7 @@ _UNSUPPORTED: Final = (400, 404, 405, 501)  # as from a gateway that forwards on
 _MAX_PAGES: Final = 100
 
 
-@dataclass(frozen=True, slots=True)
-class Listing:
+class Listing(Frozen):
     """An MCP server's protocol version and tool definitions.
 
     `version` is None if the server agreed to no known version. `tools` is None if it refused to list them.

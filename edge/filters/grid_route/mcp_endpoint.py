@@ -6,7 +6,6 @@ Tool definitions are passed on as the upstream servers give them.
 import asyncio
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -28,6 +27,7 @@ from edge.routing.snapshot import Snapshot
 from edge.wire.handler import Peer
 from grid.contract.names import MCP_TOOL
 from grid.contract.overlay import Candidate
+from praxis_frozen import Frozen
 
 _VERSION: Final = b"mcp-protocol-version"
 _OFFERED: Final = KNOWN_VERSIONS[1:]  # Streamable HTTP began with the second
@@ -37,8 +37,7 @@ _METHOD_NOT_FOUND: Final = -32601
 _INVALID_PARAMS: Final = -32602
 
 
-@dataclass(frozen=True, slots=True)
-class McpEndpoint:
+class McpEndpoint(Frozen):
     """Handles grid_route's MCP requests: routes tool calls, and answers the other methods itself."""
 
     routing: RoutingState

@@ -6,7 +6,6 @@ The probe passes through the same forwarding filters as a client's request.
 import json
 import uuid
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final, Protocol, runtime_checkable
 
@@ -17,6 +16,7 @@ from edge.money.prices.pricebook import Pricing
 from edge.wire.handler import Peer
 from grid.contract.inference import INFERENCE_PATHS
 from grid.contract.overlay import Candidate
+from praxis_frozen import Frozen
 
 NO_SUCH_PATH: Final = (404, 405, 501)
 _ONE_TOKEN: Final = {"messages": [{"role": "user", "content": "hi"}], "max_tokens": 1}
@@ -45,8 +45,7 @@ class _Router(Protocol):
     def find_target(self, model: str, stable_id: str) -> RouteTarget | None: ...
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeTarget:
+class ProbeTarget(Frozen):
     """What a health probe tests: a model at a cluster, with the filter chain and URL path that reach it."""
 
     chain: Chain

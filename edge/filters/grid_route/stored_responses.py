@@ -33,6 +33,7 @@ from edge.routing.sessions.response_ids import (
 from edge.routing.snapshot import Snapshot
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import Candidate
+from praxis_frozen import Frozen
 
 _PREVIOUS: Final = "previous_response_id"
 _CACHE_OPTIONS, _COMPARED = "prompt_cache_options", "comparison_response_id"
@@ -50,8 +51,7 @@ class _Named(NamedItems):
     is_stored: bool = True
 
 
-@dataclass(frozen=True, slots=True)
-class StoredResponses:
+class StoredResponses(Frozen):
     """Routes grid_route's Responses API requests to the provider that holds the stored response.
 
     marks: follows a provider through edits of static candidates. It is None with an overlay, which also lacks

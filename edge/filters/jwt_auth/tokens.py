@@ -8,6 +8,7 @@ from typing import Any
 from edge.config.jwt import IssuerOptions, RequiredClaim, is_tenant_name
 from edge.filters.jwt_auth.keys import Jwk, SigningKeys
 from edge.telemetry.jwt_refusals import JwtRefusal
+from praxis_frozen import Frozen
 
 _MAX_TRIED_KEYS = 8  # a token without a key ID fits every key
 _BY_CLAIM = {"aud": JwtRefusal.WRONG_AUDIENCE, "exp": JwtRefusal.NO_EXPIRY}
@@ -44,8 +45,7 @@ class Accepted:
     fetched_at: float
 
 
-@dataclass(frozen=True, slots=True)
-class Refused:
+class Refused(Frozen):
     """The reason why a token is invalid, with the configured issuer that it names, if any."""
 
     reason: JwtRefusal

@@ -1,14 +1,12 @@
 """Decide which sites may call a backend whose provider has an `accessPolicy`."""
 
-from dataclasses import dataclass
-
 from edge.filters.context import GeneratedRouting
 from edge.tls import peer_identity
 from grid.contract.topology import Topology
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class AllowedCallers:
+class AllowedCallers(Frozen):
     """The sites that may use one backend, with the DNS names and digests of their certificates."""
 
     sites: frozenset[str]

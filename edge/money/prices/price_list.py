@@ -7,7 +7,7 @@ A missing price is never taken for 0. A `Cost` says whether it covers all that w
 """
 
 from copy import copy
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import UTC, datetime
 from decimal import Decimal
 from functools import cached_property
@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from edge.config.spending import Price
 from edge.money.prices.units import TOOL_CALLS, Tier, Units
 from grid.contract.listings import REGIONAL_MARKUP, Listing, lists_cache_rates, price_tables
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from genai_prices.types import ModelPrice
@@ -64,8 +65,7 @@ class Rates(NamedTuple):
     table: dict[str, Decimal]
 
 
-@dataclass(frozen=True)
-class PriceList:
+class PriceList(Frozen):
     """The prices of one model at one upstream. They are unknown if none are configured or published.
 
     Attributes:

@@ -5,7 +5,7 @@ InferenceProvider declares, and those of a `quota` filter.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import Enum, auto
 from typing import NamedTuple, Protocol, runtime_checkable
 
@@ -14,6 +14,7 @@ from edge.config.vendors import bills_whole_streams
 from edge.money.prices.price_list import PriceList
 from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Tariff, TenantBudgets
 from grid.contract.overlay import Candidate
+from praxis_frozen import Frozen
 
 type Tariffs = dict[tuple[str, str], Tariff]
 """Tariffs by cluster and model."""
@@ -63,8 +64,7 @@ def last_prices(quotas: Sequence[ModelPrices], model: str) -> PriceList | None:
     return next(filter(None, (table.of(model) for table in reversed(quotas))), None)
 
 
-@dataclass(frozen=True, slots=True)
-class PriceBook:
+class PriceBook(Frozen):
     """All that one `usage` filter knows about prices. The two sets at the end outlast a reload.
 
     Attributes:

@@ -1,7 +1,7 @@
 """Each paid upstream's price and caps, and the name under which its spend is kept."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Final, Literal, NamedTuple
 
 from edge.config.problems import Path
@@ -10,6 +10,7 @@ from edge.money.prices.price_list import PriceList
 from edge.money.prices.sent_names import Naming
 from grid.contract.listings import AZURE, lacks_cache_price
 from grid.contract.names import limited_name
+from praxis_frozen import Frozen
 
 ANY_EXTERNAL: Final = ""
 """The cluster or `billed_as` value that stands for all of a model's external candidates."""
@@ -41,8 +42,7 @@ class Payee(NamedTuple):
     billed_as: str
 
 
-@dataclass(frozen=True, slots=True)
-class Payer:
+class Payer(Frozen):
     """A tenant or a vendor account, whose spend is added up across models.
 
     Attributes:
@@ -62,8 +62,7 @@ type Scope = Payee | Payer
 """The upstream, tenant or account whose spend a cap limits."""
 
 
-@dataclass(frozen=True, slots=True)
-class TenantBudgets:
+class TenantBudgets(Frozen):
     """The USD that each tenant may spend. The entry `default` covers the others, and None is unlimited.
 
     Attributes:
@@ -91,8 +90,7 @@ class TenantBudgets:
         return per_day, self.per_month.get(tenant, self.per_month.get("default"))
 
 
-@dataclass(frozen=True, slots=True)
-class Tariff:
+class Tariff(Frozen):
     """The prices and caps of one model at one upstream.
 
     Attributes:

@@ -7,18 +7,18 @@ servers at that time. They tell a server that has moved from one that was there 
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from edge.routing.sessions.response_ids import StoredResponse, cluster_tag, provider_tag
 from grid.contract.overlay import Candidate
+from praxis_frozen import Frozen
 
 _MARK_BYTES: Final = 3
 _MAX_MARKS: Final = 5  # each makes an ID nine characters longer
 
 
-@dataclass(frozen=True, slots=True)
-class ProviderMarks:
+class ProviderMarks(Frozen):
     """Writes and reads the marks of response IDs. *lasting_names* replace the names of some clusters."""
 
     lasting_names: Mapping[str, str]

@@ -14,7 +14,6 @@ import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final
 
@@ -23,6 +22,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from edge.routing.sessions.affinity import AffinitySecret, lp
 from grid.contract.overlay import Candidate
+from praxis_frozen import Frozen
 
 PREFIX: Final = "resp_g1_"
 ITEM_MARK: Final = "_g1_"
@@ -40,8 +40,7 @@ match_path: Final = re.compile(
 """Match a path of the Responses API. `id` is None unless the path names a stored response."""
 
 
-@dataclass(frozen=True, slots=True)
-class StoredResponse:
+class StoredResponse(Frozen):
     """The decrypted content of a Responses API ID, which says where a response or an item is stored.
 
     `provider` is a `provider_tag`, `id` is that provider's own ID for it, and `model` is the model's name.

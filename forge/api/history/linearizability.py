@@ -20,7 +20,7 @@ from typing import Final
 
 from forge.api.history.operations import CompareAndSet, Finding, Read, Write, comparable, unsent_reason
 from forge.api.observations import Request
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 BUDGET: Final = 10_000_000
 """The default limit on search steps, which takes some seconds to use up.

@@ -6,7 +6,7 @@ from random import Random
 from typing import Any, Literal
 
 from forge.api.observations import Request
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class Read(Frozen):

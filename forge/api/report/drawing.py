@@ -6,7 +6,7 @@ from html import escape
 from itertools import pairwise
 
 from forge.api.observations import FAILED_WAIT, NOTE, WAIT, TimelineEvent
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 PAGE_STYLE = """
 :root{color-scheme:light dark;--ok:#15803d;--bad:#dc2626;--dim:#6b7280;--line:#d1d5db;--card:#f9fafb}

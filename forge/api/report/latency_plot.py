@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 
 from forge.api.observations import CRASH, FAILED_WAIT, FaultSpan, Request, TimelineEvent
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 PLOT_STYLE = """
 .plot{--fine:#2563eb;--unsure:#b45309;--band:#7c3aed}

@@ -9,10 +9,10 @@ from forge.app.faults.pod_network import network_of
 from forge.app.lab import LocatedLab, require_running
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.plan.faults.calls import CallSnapshot, combined
 from forge.plan.faults.links import topology
 from forge.plan.interfaces.calls import CallWatch
+from praxis_frozen import Frozen
 
 
 class _LabWatch(Frozen):

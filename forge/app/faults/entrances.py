@@ -10,7 +10,6 @@ from dataclasses import field
 from ipaddress import ip_address
 
 from forge.app.faults.socket_table import Endpoint
-from forge.frozen import Frozen
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.network.listeners import Listener
@@ -18,6 +17,7 @@ from forge.plan.resources import ServiceTarget
 from forge.plan.values import Key
 from forge.spec.model import EnvironmentSpec
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 type _Entrance = Callable[[Endpoint], bool]
 _NODE_PORTS = range(30_000, 32_768)

@@ -10,9 +10,9 @@ from forge.app.faults.view import LabView
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab
 from forge.app.reconcile.link_sync import LinkSync
-from forge.frozen import Frozen
 from forge.plan.faults.records import Fault, FaultMode, TargetType
 from forge.plan.interfaces.resource_kind import ApplyContext
+from praxis_frozen import Frozen
 
 type Injection = tuple[Fault, Callable[[Fault], None]]
 """A fault to record, and the action that injects it once it is recorded."""

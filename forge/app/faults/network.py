@@ -5,11 +5,11 @@ from dataclasses import replace
 
 from forge.app.faults.targets import FaultContext
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.plan.faults.links import short_name
 from forge.plan.faults.records import HOST, Direction, Fault, FaultMode, Traffic
 from forge.plan.resources import Driver
 from forge.plan.values import Key
+from praxis_frozen import Frozen
 
 
 class TrafficOptions(Frozen):

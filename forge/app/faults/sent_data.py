@@ -16,8 +16,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 
 from forge.app.faults.socket_table import Endpoint, endpoint_of, read_socket_table
-from forge.frozen import Frozen
 from forge.threads import IMPORT_LOCK
+from praxis_frozen import Frozen
 
 type _Ends = tuple[Endpoint, Endpoint]
 _DATA_PACKETS = struct.Struct("=156xI")  # tcpi_data_segs_out of Linux's tcp_info

@@ -11,8 +11,8 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from forge.frozen import Frozen
 from forge.threads import IMPORT_LOCK
+from praxis_frozen import Frozen
 
 type Endpoint = tuple[str, int]
 type Connection = frozenset[Endpoint]

@@ -6,7 +6,6 @@ from dataclasses import replace
 from forge.app.journal import Journal
 from forge.app.systems.base import OWN_LAB, System
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults.records import (
     POD,
@@ -23,6 +22,7 @@ from forge.plan.objects import Object
 from forge.plan.values import Key, Phase
 from forge.spec.compose.project import lab_name
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 
 class FaultContext(Frozen):

@@ -17,12 +17,12 @@ from forge.app.masker import Masker
 from forge.app.readiness.services import LOG_LINES
 from forge.app.secrets import all_secrets
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object
 from forge.spec.redaction.private_keys import SEARCHED_LINES, last_lines
 from forge.stack.pods.pod_containers import PodContainer, containers_of, is_selected, workload_of
+from praxis_frozen import Frozen
 
 
 class Crash(Frozen):

@@ -9,11 +9,11 @@ from forge.app import lab as labs
 from forge.app.lab import LocatedLab
 from forge.app.live_services import LiveServices, observe_services
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.readiness.exits import exits
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Observed, RecordPhase
+from praxis_frozen import Frozen
 
 _POLL_S = 0.5
 _ENGINE_POLL_S = 2.0

@@ -18,7 +18,6 @@ from forge.app.logs.exits import ExitWatch
 from forge.app.logs.pod_logs import MAX_FAILURES, ContainerFollower, stream_stored
 from forge.app.logs.pods import POLL_S, running_clusters, start_thread, states, watch_pods
 from forge.errors import ForgeError, UsageError
-from forge.frozen import Frozen
 from forge.host.system.descriptors import allow_descriptors
 from forge.notes import WarningNote
 from forge.plan.interfaces.host import LogLine
@@ -36,6 +35,7 @@ from forge.stack.pods.pod_containers import (
 )
 from forge.state.model import State
 from forge.threads import CANCEL_POLL_S, in_background, parallel_map
+from praxis_frozen import Frozen
 
 _WORKERS = 8
 _BUFFERED_LINES = 1000

@@ -20,7 +20,6 @@ from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
 from forge.app.readiness.single_look import Look, acted_on_at, faults_ended_at, restores
 from forge.app.secrets import add_cluster_secrets, add_pod_values
 from forge.app.workloads import unless_refused
-from forge.frozen import Frozen
 from forge.plan.faults.records import FaultTarget, TargetType
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
@@ -35,6 +34,7 @@ from forge.stack.pods.workload_fields import pod_selector
 from forge.stack.readiness.objects import Readiness, program_of, readiness, readiness_of
 from forge.state.model import State
 from forge.threads import parallel_map
+from praxis_frozen import Frozen
 
 KINDS = {
     ("apps/v1", "Deployment"): "deployments.apps",

@@ -9,7 +9,6 @@ from forge.app.lab import LocatedLab
 from forge.app.monitor.clusters import KINDS
 from forge.app.run_options import RunOptions
 from forge.app.status import status
-from forge.frozen import Frozen
 from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
@@ -17,6 +16,7 @@ from forge.plan.reports.status import LabStatus
 from forge.plan.values import Desired, Key, Phase, Recorded
 from forge.stack.objects.drift import observe_objects
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 type Edit = tuple[str, ObjectRef, Key, bool]
 """A workload that was changed outside Forge: its cluster, ref and step, and whether it was deleted."""

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 
 from forge.app.status import probe_forwards
-from forge.frozen import Frozen
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.values import Desired, Key, Observed, Phase
 from forge.render.details import why_down
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 
 class LiveForward(Frozen):

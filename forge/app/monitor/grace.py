@@ -3,11 +3,11 @@
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 
-from forge.frozen import Frozen
 from forge.plan.faults.reach import last_touched_at
 from forge.plan.objects import FIELD_MANAGER, Object
 from forge.stack.objects.handover import HELM_MANAGER
 from forge.stack.patches.writing import MANAGER as PATCH_MANAGER
+from praxis_frozen import Frozen
 
 _STARTING_S = 60.0
 _STEP_MANAGERS = (FIELD_MANAGER, HELM_MANAGER, PATCH_MANAGER)

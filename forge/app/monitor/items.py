@@ -13,7 +13,6 @@ from forge.app.monitor.missing import MISSING
 from forge.app.monitor.polled_value import Result
 from forge.app.monitor.services import NOT_CHECKED, LiveService
 from forge.app.monitor.views import Item, ItemHealth, Run
-from forge.frozen import Frozen
 from forge.plan.details import Mark
 from forge.plan.faults.records import POD, FaultMode, TargetType
 from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
@@ -22,6 +21,7 @@ from forge.render import details
 from forge.spec.model import EnvironmentSpec
 from forge.stack.pods.pod_containers import SYSTEM_NAMESPACES
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 Verdict = tuple[ItemHealth, str, str]
 """An item's health, with a short summary and the reason for it."""

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Collection, Mapping
 
-from forge.frozen import Frozen
 from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
@@ -10,6 +9,7 @@ from forge.plan.values import Desired, Key, Recorded, RecordPhase
 from forge.stack.changes.step_drift import check_drift
 from forge.stack.order.flatten import type_of_step
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 MISSING = "missing"
 """The summary of an item that should exist, and does not."""

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 
 from forge.errors import ForgeError
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _PAUSE_PER_SECOND_READ = 30
 _REST_PER_SECOND_READ = 3

@@ -11,7 +11,6 @@ from forge.app.monitor.views import LogTail
 from forge.app.readiness.services import service_health
 from forge.app.readiness.single_look import Look, restores
 from forge.app.secrets import add_service_values
-from forge.frozen import Frozen
 from forge.plan.faults.reach import last_touched_at
 from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.host import Host, LogLine
@@ -22,6 +21,7 @@ from forge.probes.result import ProbeResult
 from forge.render.details import why_down
 from forge.state.model import State
 from forge.threads import parallel_map
+from praxis_frozen import Frozen
 
 _UNKNOWN_SECRETS = "it was started with other settings, inputs or secrets, so its secrets cannot be masked"
 NOT_CHECKED = "its health has not been checked yet"

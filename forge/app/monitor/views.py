@@ -5,7 +5,7 @@ Times are in Unix seconds, and texts have their secrets masked.
 
 from enum import StrEnum
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class ItemHealth(StrEnum):

@@ -10,7 +10,6 @@ from functools import partial
 from itertools import product
 
 from forge.app.workloads import ref_of, unless_refused
-from forge.frozen import Frozen
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import Driver
@@ -20,6 +19,7 @@ from forge.stack.readiness.custom_resources import is_custom
 from forge.stack.readiness.jobs import outcome
 from forge.stack.readiness.owned_runs import created_at, has_succeeded
 from forge.threads import parallel_map
+from praxis_frozen import Frozen
 
 _ON_EMBEDDED = ("deployments.apps", "replicasets.apps", "pods")
 _RESOURCES = (*_ON_EMBEDDED, "statefulsets.apps", "daemonsets.apps", "jobs.batch")

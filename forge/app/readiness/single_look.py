@@ -7,11 +7,11 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from forge.app.readiness.waits import configured_uptime_s
-from forge.frozen import Frozen
 from forge.plan.readiness.states import Program, Verdict, judge
 from forge.plan.values import Key
 from forge.state.activity import Activity, ActivityLog
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 
 class Look(Frozen):

@@ -11,7 +11,6 @@ from functools import partial
 from threading import Event
 
 from forge.app.workloads import ref_of, unless_refused
-from forge.frozen import Frozen
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import StepResource
@@ -23,6 +22,7 @@ from forge.stack.objects.inventory import Identity
 from forge.stack.readiness.conditions import InvalidCondition, parse_condition
 from forge.stack.readiness.custom_resources import AwaitedState
 from forge.stack.step import StepType
+from praxis_frozen import Frozen
 
 
 class LastWait(Frozen):

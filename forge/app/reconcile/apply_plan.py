@@ -32,7 +32,6 @@ from forge.app.reconcile.service_starts import ServiceStarts
 from forge.app.restarts.code_recorder import CodeRecorder
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import SAVE, DeletionPolicy
 from forge.plan.facts import RuntimeFacts
@@ -49,6 +48,7 @@ from forge.plan.services.volumes import is_named_volume
 from forge.plan.values import Desired, Key, Owner, Phase, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.state.registry import RegistryEntry, register
+from praxis_frozen import Frozen
 
 
 class RestoreFault(Protocol):

@@ -10,7 +10,6 @@ from forge import catalog
 from forge.app.lab import LocatedLab
 from forge.app.runtime_choice import choose_runtime
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.host.system.host_network import udp_port_in_use
 from forge.kinds.service import services_with_address
 from forge.notes import WarningNote
@@ -35,6 +34,7 @@ from forge.spec.load import Loaded
 from forge.spec.model import Environment
 from forge.stack.changes.summary import planned_summary
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 type Note = Callable[[str], None]
 type AdaptersByRuntime = Callable[[str], resource_kind.LabAdapters]

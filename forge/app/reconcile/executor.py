@@ -10,7 +10,6 @@ from forge import catalog
 from forge.app.journal import Journal
 from forge.app.shutdown import Shutdown
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
-from forge.frozen import Frozen
 from forge.plan.data_safety.deletion_policy import DeletionPolicy, DeletionRefused
 from forge.plan.details import Detail, Mark
 from forge.plan.facts import RuntimeFacts
@@ -23,6 +22,7 @@ from forge.plan.restarts.live_update import STOP_GRACE_S
 from forge.plan.shutdown import Dependencies, report_forced_end
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Verb
 from forge.retry import Deadline, retry
+from praxis_frozen import Frozen
 
 _RETRIES = 2
 _MAY_END = (Verb.REMOVE, Verb.REPLACE, Verb.UPDATE)

@@ -21,7 +21,6 @@ from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
 from forge.app.restarts.service_code import LabCode
 from forge.app.restarts.tracker import RestartTracker
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.captures import describe_moves, records_with_moves
 from forge.plan.compose.replicas import surplus_replicas
@@ -52,6 +51,7 @@ from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan
 from forge.spec.problems import ConfigErrors
 from forge.spec.rules.ports import port_conflicts
 from forge.state.model import State
+from praxis_frozen import Frozen
 
 
 class PreparedPlan(Frozen):

@@ -14,13 +14,13 @@ from forge.app.readiness.services import ServiceTarget, await_service
 from forge.app.readiness.waits import Waits
 from forge.app.reconcile.desired import RuntimeFactories, load_desired_state
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.details import Mark
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Condition, Key, Phase
 from forge.state.model import Suspension
 from forge.threads import all_at_once, meanwhile
+from praxis_frozen import Frozen
 
 type Note = Callable[[str], None]
 

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from typing import Final
 
-from forge.frozen import Frozen
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Recorded
 from forge.stack.pods.pod_inputs import PodInput
+from praxis_frozen import Frozen
 
 _ROLLING: Final = "rolling"
 """A marker key among a workload's stored input digests, set while its rollout is unfinished.

@@ -8,12 +8,12 @@ from collections.abc import Callable, Collection, Sequence
 from pathlib import PurePosixPath
 
 from forge.app.observed import ObservedState
-from forge.frozen import Frozen
 from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.progress import Progress
 from forge.plan.resources import ImageResource
 from forge.plan.restarts.patch_layer import LayerEntry, NeedsBuild
 from forge.threads import parallel_map
+from praxis_frozen import Frozen
 
 _WORKERS = 8
 

@@ -3,9 +3,9 @@
 from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol
 
-from forge.frozen import Frozen
 from forge.plan.faults.records import Fault
 from forge.plan.values import Desired, Key
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from forge.spec.redaction.origins import KnownValues

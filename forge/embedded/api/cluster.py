@@ -14,7 +14,7 @@ from forge.embedded.api.machinery.values import DELETED, Event, Json
 from forge.embedded.api.registry import ResourceRegistry
 from forge.embedded.api.storage.store import ObjectStore
 from forge.embedded.api.storage.watch import WatchHub
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _MAX_DELETED_UIDS = 10_000
 _SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz2456789"

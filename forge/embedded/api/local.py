@@ -17,7 +17,7 @@ from forge.embedded.api.operations.options import ListOptions, WriteOptions
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.storage.watch import Watcher
 from forge.embedded.api.tables import table
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class WatchEvent(Frozen):

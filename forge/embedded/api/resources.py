@@ -12,7 +12,7 @@ from forge.embedded.api import status
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.schema.model import Schema
 from forge.embedded.api.tables.printers import Column
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 CREATE_ONLY = ("create",)

@@ -17,7 +17,7 @@ from forge.embedded.lb.partition import confirm
 from forge.embedded.process.faults.sessions import OwnedSockets
 from forge.embedded.process.lifecycle import record
 from forge.embedded.process.relays.shapers import DIRECT, Route, Shaper
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 log = logging.getLogger(__name__)
 WANTED, APPLIED = "links.json", "links.applied"

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from forge.embedded.api.machinery import selectors
 from forge.embedded.api.machinery.values import Json, dig
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 DEFAULT = "default"
 _MAX_ADDRESSES = 65_536

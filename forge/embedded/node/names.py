@@ -8,7 +8,7 @@ from forge.embedded.lb.frontends import SERVICE
 from forge.embedded.node.objects import SERVICES, SLICES, ObjectClient, name_of, namespace_of
 from forge.embedded.process.hosts import Host, Names, service_names
 from forge.embedded.process.lifecycle import record
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class ClusterNames(Frozen):

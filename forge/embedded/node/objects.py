@@ -12,7 +12,7 @@ from forge.embedded.api.machinery.values import Json, ObjectKey
 from forge.embedded.api.operations import strategy
 from forge.embedded.api.operations.deletes import DeleteOptions
 from forge.embedded.api.resources import Resource
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 PODS = "pods"
 NODES = "nodes"

@@ -10,7 +10,7 @@ from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.status import ApiError
 from forge.embedded.node.objects import ObjectClient, name_of, namespace_of, uid_of
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 log = logging.getLogger(__name__)
 _STORAGE = "events"

@@ -25,7 +25,7 @@ from pathlib import Path
 from forge.embedded.process import seccomp, wire
 from forge.embedded.process.kernel import linux
 from forge.embedded.process.surroundings import environ
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _SERVER = Path(__file__).with_name("fork_server.py")
 _READ_AT_START = ("PYTHON", "LD_", "GLIBC_", "LOCPATH", "TZ", "OPENSSL_")

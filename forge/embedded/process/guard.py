@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from forge.embedded.process.spec import OPT_OUT
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 WAIT_S = 120.0
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 
 from forge.embedded.process.spec import PortForward, ProcessSpec, ProcessStatus
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 LOCALHOST = "127.0.0.1"
 

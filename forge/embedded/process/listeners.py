@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from forge.embedded.process.hosts import LOCALHOST, Host
 from forge.embedded.process.kernel.sockaddr import Address
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 LOCALHOST_6 = "::1"
 _WILDCARDS = {"0.0.0.0": LOCALHOST, "::": LOCALHOST_6}  # noqa: S104 - compared, not bound

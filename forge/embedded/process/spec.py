@@ -10,7 +10,7 @@ from dataclasses import asdict, field, replace
 from enum import StrEnum
 from typing import Any
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 OPT_OUT = "FORGE_DIRECT_NETWORK"
 """A process with this variable set to 1 uses the machine's network, without the seccomp filter."""

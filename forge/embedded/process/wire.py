@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from forge.errors import ForgeError, NotOurs, OperationFailed
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 PROTOCOL = 1
 """The version of the supervisor's socket protocol. Increment it for a change that older peers misread."""

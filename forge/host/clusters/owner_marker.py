@@ -7,10 +7,10 @@ import time
 from typing import Any
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.host.clusters.api import ApiUnreachable, ClusterApi
 from forge.host.kube.retry import MIN_ATTEMPTS
 from forge.plan.values import Owner
+from praxis_frozen import Frozen
 
 NAME = "forge-owner"
 _CONFIGMAPS = "/api/v1/namespaces/kube-system/configmaps"

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from typing import Any
 
 from forge.errors import ForgeError, Interrupted, Unhealthy
-from forge.frozen import Frozen
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.retry import Deadline, poll_until
+from praxis_frozen import Frozen
 
 _NO_RESPONSE = "its API to answer"
 _FIRST_INTERVAL_S = 0.01

@@ -18,9 +18,9 @@ from dataclasses import asdict
 from pathlib import Path
 
 from forge import atomic
-from forge.frozen import Frozen
 from forge.plan.resources import Driver
 from forge.plan.values import Owner
+from praxis_frozen import Frozen
 
 _ATTEMPTS = 20
 

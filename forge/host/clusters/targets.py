@@ -8,12 +8,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from forge.errors import NotOurs, OperationFailed
-from forge.frozen import Frozen
 from forge.host.clusters import state_files
 from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
 from forge.plan.details import NO_DETAIL, Detail
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded
+from praxis_frozen import Frozen
 
 
 class ClusterTarget(Frozen):

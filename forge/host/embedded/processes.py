@@ -14,11 +14,11 @@ from forge.embedded.process.spec import (
     ProcessStatus,
 )
 from forge.errors import OperationFailed, UsageError
-from forge.frozen import Frozen
 from forge.plan.details import reported
 from forge.plan.network.no_proxy import exemptions
 from forge.plan.resources import NetworkMode, PortBinding, ServiceResource
 from forge.plan.values import EndedRun, Key, Observed, Owner, Phase
+from praxis_frozen import Frozen
 
 HOST_ADDRESS = "127.0.0.1"
 GRACE_S = 10.0

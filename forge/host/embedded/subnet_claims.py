@@ -21,8 +21,8 @@ from pathlib import Path
 
 from forge import atomic
 from forge.errors import NotOurs, OperationFailed
-from forge.frozen import Frozen
 from forge.host.embedded import subnet_notices
+from praxis_frozen import Frozen
 
 
 class SubnetClaim(Frozen):

@@ -4,12 +4,12 @@ import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
-from forge.frozen import Frozen
 from forge.host.engine.client import Engine
 from forge.host.engine.labels import compose_project
 from forge.host.engine.models import ContainerInfo
 from forge.plan.attachment import BindMount, ProjectContainer
 from forge.plan.resources import PortBinding
+from praxis_frozen import Frozen
 
 PROJECT = "com.docker.compose.project"
 _FOLDER = "com.docker.compose.project.working_dir"

@@ -11,11 +11,11 @@ from collections.abc import Iterable, Mapping
 from ipaddress import IPv6Network, ip_network
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.host.engine.labels import RESTART_POLICY, Labels
 from forge.host.engine.models import NetworkInfo
 from forge.host.engine.users import mounts_state
 from forge.plan.resources import Mount, NetworkMode, NetworkResource, ServiceResource
+from praxis_frozen import Frozen
 
 _MAX_ENV_LINE = 60_000
 """The longest env-file line that Forge writes, in bytes. The clients reject lines over 64 KiB."""

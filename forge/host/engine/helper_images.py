@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Final
 
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.host.engine import kernel, local_image
 from forge.host.engine.client import Engine
 from forge.host.engine.errors import EngineError
 from forge.probes.result import ProbeResult
+from praxis_frozen import Frozen
 
 
 class HelperImage(Frozen):

@@ -5,7 +5,7 @@ from dataclasses import field
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _PODMAN_STATUS = {
     "stopped": "exited",

@@ -5,10 +5,10 @@ from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.host.kube.session import ApiSession
 from forge.plan.objects import Object
 from forge.plan.resources import ServiceTarget
+from praxis_frozen import Frozen
 
 
 class Endpoint(Frozen):

@@ -13,10 +13,10 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
-from forge.frozen import Frozen
 from forge.host.images.archive import Descriptor, blob_path
 from forge.plan.restarts.patch_layer import LayerEntry
 from forge.spec.images import qualify
+from praxis_frozen import Frozen
 
 
 class _MediaTypes(NamedTuple):

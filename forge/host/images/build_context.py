@@ -16,13 +16,13 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.plan.build_context.ignore import DockerIgnore
 from forge.plan.build_context.state_folders import ignore_files, without_state
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.resources import BuildRecipe
 from forge.spec.images import qualify
 from forge.threads import IMPORT_LOCK
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from forge.plan.build_context.build_file import BuildFile

@@ -3,12 +3,12 @@
 from collections.abc import Collection
 
 from forge.errors import OperationFailed, UsageError
-from forge.frozen import Frozen
 from forge.host.engine import Engine, labels, volumes
 from forge.host.images.node_image import COMMENT
 from forge.plan.images.node_images import REPOSITORY
 from forge.plan.images.registries import cached_host
 from forge.plan.services.volumes import CACHE_VOLUMES
+from praxis_frozen import Frozen
 
 
 class StoredCache(Frozen):

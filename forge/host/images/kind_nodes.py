@@ -12,12 +12,12 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import IO
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.host.clusters.kind.nodes import Node
 from forge.host.command import CommandOutput
 from forge.host.engine import Engine
 from forge.plan.interfaces.progress import Cancel
 from forge.spec.images import qualify
+from praxis_frozen import Frozen
 
 _DEFAULT_SNAPSHOTTER = "overlayfs"
 _SNAPSHOTTER_TABLES = (("io.containerd.grpc.v1.cri", "containerd"), ("io.containerd.cri.v1.images", None))

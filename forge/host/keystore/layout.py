@@ -8,10 +8,10 @@ from collections.abc import Callable
 from dataclasses import field
 from pathlib import Path
 
-from forge.frozen import Frozen
 from forge.host.keystore.records import AuthorityRecord, LeafRecord, RecordIndex, SecretRecord
 from forge.plan.details import reported
 from forge.plan.values import Key, Observed, Owner, Phase
+from praxis_frozen import Frozen
 
 SECRETS = "secrets"
 INDEX_DIR = "_forge"

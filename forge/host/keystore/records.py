@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from forge import atomic
-from forge.frozen import Frozen
 from forge.host.keystore import disk
+from praxis_frozen import Frozen
 
 VERSION = 1
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from functools import cached_property
 from urllib.parse import quote
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 CRD = "CustomResourceDefinition"
 

@@ -20,9 +20,9 @@ from kubernetes.config.exec_provider import ExecProvider
 from kubernetes.config.kube_config import ConfigNode
 
 from forge.errors import OperationFailed, ToolMissing
-from forge.frozen import Frozen
 from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 from forge.threads import CallAbandoned, call_until
+from praxis_frozen import Frozen
 
 TIMEOUT_S = 60.0
 """How many seconds a kubeconfig's credential plugin may run when there is no terminal.

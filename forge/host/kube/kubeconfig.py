@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _PEM_FILES = ("certificate-authority", "client-certificate", "client-key")
 

@@ -8,8 +8,8 @@ from contextlib import suppress
 
 from kubernetes.client import ApiException
 
-from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
+from praxis_frozen import Frozen
 
 WRITE_BUDGET_S = 120.0
 """How long failed writes are retried, in seconds. An admission webhook can take a minute to start."""

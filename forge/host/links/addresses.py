@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterator
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface, ip_network
 
-from forge.frozen import Frozen
 from forge.host.engine.models import ContainerInfo
+from praxis_frozen import Frozen
 
 
 class NetworkAddress(Frozen):

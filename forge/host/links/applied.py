@@ -11,9 +11,9 @@ from pydantic import Field, TypeAdapter, ValidationError
 
 from forge import atomic
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.host.links import nft, tc
 from forge.plan.faults.records import HOST
+from praxis_frozen import Frozen
 
 
 class Applied(Frozen):

@@ -13,7 +13,6 @@ from concurrent.futures import Future, wait
 from dataclasses import field, replace
 from functools import partial
 
-from forge.frozen import Frozen
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.helper_images import NFT
 from forge.host.engine.models import ContainerInfo
@@ -27,6 +26,7 @@ from forge.plan.network import sockets
 from forge.plan.values import Key
 from forge.probes.exemption import PROBE_PORTS
 from forge.threads import in_background, parallel_map
+from praxis_frozen import Frozen
 
 _WORKERS = 8
 _KILL_S = 2.0

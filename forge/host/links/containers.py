@@ -13,7 +13,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine, EngineError, kernel
 from forge.host.engine.helper_images import NFT, TC
@@ -29,6 +28,7 @@ from forge.plan.faults.records import HOST
 from forge.plan.interfaces.calls import CallWatch
 from forge.plan.values import Key
 from forge.threads import parallel_map
+from praxis_frozen import Frozen
 
 
 class Member(Frozen):

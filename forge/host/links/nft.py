@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterator
 from ipaddress import ip_address, ip_network
 from typing import Final
 
-from forge.frozen import Frozen
 from forge.host.links.addresses import is_outside
 from forge.probes.exemption import PROBE_PORTS
+from praxis_frozen import Frozen
 
 IS_SYN: Final = "tcp flags & (syn | ack) == syn"
 """Matches the packet that opens a connection."""

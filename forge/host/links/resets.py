@@ -13,9 +13,9 @@ import time
 from collections.abc import Callable, Collection
 from typing import Final
 
-from forge.frozen import Frozen
 from forge.plan.network import sockets
 from forge.plan.network.sockets import TcpSocket
+from praxis_frozen import Frozen
 
 SOCKET_TABLES: Final = "cat /proc/net/tcp; cat /proc/net/tcp6 2>/dev/null || :"
 """A shell script that prints the TCP sockets of its network namespace."""

@@ -19,12 +19,12 @@ from dataclasses import replace
 from itertools import count
 from typing import Final
 
-from forge.frozen import Frozen
 from forge.plan.faults.links import Paths
 from forge.plan.faults.records import HOST
 from forge.plan.impairment import Impairment
 from forge.plan.values import Key
 from forge.probes.exemption import PROBE_PORTS
+from praxis_frozen import Frozen
 
 OUT: Final = "eth0"
 IN: Final = "forge-in"

@@ -22,8 +22,8 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from forge.frozen import Frozen
 from forge.plan.resources import LeafResource
+from praxis_frozen import Frozen
 
 Key = ec.EllipticCurvePrivateKey
 type Subject = tuple[str, str | None]

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from e2b_dockerfile_utils import DockerfileInstruction, ShellLex, parse_dockerfile_ast
 
-from forge.frozen import Frozen
 from forge.plan.build_context.context_copies import ContextCopy, RunCommand
+from praxis_frozen import Frozen
 
 _REFERENCE = re.compile(r"[a-z0-9][a-z0-9._:/-]*(:\w[\w.-]*)?(@sha256:[0-9a-f]{64})?")
 _PATH_WORD = re.compile(r"[\w.*?/-]+")

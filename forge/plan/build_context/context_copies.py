@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
-from forge.frozen import Frozen
 from forge.plan.build_context.ignore import DockerIgnore
+from praxis_frozen import Frozen
 
 _DEPENDENCY_LISTS = (
     *("*requirements*.txt", "*constraints*.txt", "pyproject.toml", "setup.py", "setup.cfg", "Pipfile"),

@@ -5,8 +5,8 @@ import warnings
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from forge.frozen import Frozen
 from forge.threads import IMPORT_LOCK
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from e2b_dockerfile_utils import PatternMatcher

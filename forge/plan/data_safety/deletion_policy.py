@@ -9,8 +9,8 @@ from dataclasses import replace
 from typing import Final
 
 from forge.errors import NotOurs, UsageError
-from forge.frozen import Frozen
 from forge.plan.values import Change, Key, Plan
+from praxis_frozen import Frozen
 
 FLAG: Final = "--delete-data"
 UP: Final = "up"

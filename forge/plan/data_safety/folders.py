@@ -3,9 +3,9 @@
 import posixpath
 from pathlib import PurePosixPath
 
-from forge.frozen import Frozen
 from forge.plan.values import Owner
 from forge.spec.services import Service
+from praxis_frozen import Frozen
 
 LAB_FOLDER = "."
 

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from forge.frozen import Frozen
 from forge.plan.faults import records
+from praxis_frozen import Frozen
 
 HOST: Final = str(records.HOST)
 """The caller that stands for the programs on this machine. A fault takes it as a peer."""

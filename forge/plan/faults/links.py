@@ -10,11 +10,11 @@ from dataclasses import astuple, dataclass, field
 from typing import Final
 
 from forge.errors import ToolMissing
-from forge.frozen import Frozen
 from forge.plan.causes import Reason, because
 from forge.plan.faults.records import HOST, Direction, Fault, FaultMode
 from forge.plan.impairment import CLEAR, Impairment, LinkResource
 from forge.plan.values import Change, Desired, Key, Recorded, RecordPhase
+from praxis_frozen import Frozen
 
 KIND: Final = "link"
 END_KINDS: Final = ("cluster", "service")

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from typing import Final
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 API_SERVER: Final = "api"
 """The name that stands for a cluster's API server as the peer of a network fault, as in `east/api`."""

@@ -23,11 +23,11 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Final
 
-from forge.frozen import Frozen
 from forge.plan.causes import Causes, Reason, because
 from forge.plan.faults.pod_traffic import PodTraffic
 from forge.plan.impairment import CLEAR, Impairment
 from forge.plan.values import Change, Desired, Key, Need, Verb
+from praxis_frozen import Frozen
 
 KIND: Final = "fault"
 """The `Key.kind` of a plan's action that ends a fault on a workload, a disk or the network."""

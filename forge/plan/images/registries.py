@@ -8,7 +8,6 @@ import hashlib
 import json
 from typing import Any
 
-from forge.frozen import Frozen
 from forge.plan.network.host_ports import port_bindings
 from forge.plan.resources import RegistryRoute
 from forge.plan.runtimes import traits_of
@@ -18,6 +17,7 @@ from forge.spec.images import qualify
 from forge.spec.model import Environment
 from forge.spec.registry import LOCAL, Cache, Registry
 from forge.spec.services import Service, Volume
+from praxis_frozen import Frozen
 
 _PORT = 5000
 _STORAGE = "/var/lib/registry"

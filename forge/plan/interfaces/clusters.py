@@ -5,7 +5,6 @@ from dataclasses import field
 from pathlib import Path
 from typing import Final, Protocol
 
-from forge.frozen import Frozen
 from forge.plan.facts import ClusterAddresses
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.node_control import NodeControl
@@ -23,6 +22,7 @@ from forge.plan.resources import (
 from forge.plan.restarts.live_update import ImageHistory
 from forge.plan.restarts.patch_layer import LayerEntry
 from forge.plan.values import Key, Observed, Owner, Recorded
+from praxis_frozen import Frozen
 
 NODE_IS_PAUSED: Final = "FG0796"
 """The code of the error for a fault that cannot be injected or undone on a paused node."""

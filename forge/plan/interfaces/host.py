@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.plan.interfaces.disks import Disks
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.network.expected import ExpectedService
@@ -19,6 +18,7 @@ from forge.plan.resources import (
 )
 from forge.plan.values import Key, Observed, Owner
 from forge.probes.result import ProbeResult
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from forge.plan.data_safety.folders import FolderWriter

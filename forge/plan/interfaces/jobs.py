@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Protocol
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object
+from praxis_frozen import Frozen
 
 
 class SeenJob(Frozen):

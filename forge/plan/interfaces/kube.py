@@ -4,10 +4,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
+from praxis_frozen import Frozen
 
 type IntentCallback = Callable[[tuple[ObjectRef, ...]], None]
 """A callback that records Kubernetes objects before they are created. If it raises, they are not sent."""

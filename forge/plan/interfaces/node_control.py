@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Protocol
 
-from forge.frozen import Frozen
 from forge.plan.faults.records import ContainerRun, FaultMode
+from praxis_frozen import Frozen
 
 
 class NodeContainer(Frozen):

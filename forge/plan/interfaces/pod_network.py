@@ -3,9 +3,9 @@
 from collections.abc import Collection, Mapping
 from typing import Protocol
 
-from forge.frozen import Frozen
 from forge.plan.faults.pod_traffic import PodPlace, PodRoute, PodTraffic
 from forge.plan.network.sockets import TcpSocket
+from praxis_frozen import Frozen
 
 
 class NodeRoutes(Frozen):

@@ -9,7 +9,6 @@ from contextlib import AbstractContextManager
 from dataclasses import field
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
-from forge.frozen import Frozen
 from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.clusters import Balancers, Clusters, Images
@@ -26,6 +25,7 @@ from forge.plan.interfaces.tools import Tools
 from forge.plan.objects import CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.runtimes import RuntimeTraits, traits_of
 from forge.plan.values import Allocation, Change, Desired, Key, Observed, Owner, Recorded
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:  # importing the pydantic models is slow
     from forge.spec.model import Environment

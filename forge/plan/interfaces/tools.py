@@ -5,9 +5,9 @@ from pathlib import Path
 from typing import Protocol
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.progress import Cancel, Progress
+from praxis_frozen import Frozen
 
 
 class CommandResult(Frozen):

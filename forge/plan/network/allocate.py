@@ -20,10 +20,10 @@ from dataclasses import field
 from ipaddress import IPv4Address, IPv4Network, ip_network
 
 from forge.errors import OperationFailed, UsageError
-from forge.frozen import Frozen
 from forge.plan.network.pools import PoolRequest, assign_pools
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Allocation
+from praxis_frozen import Frozen
 
 ENGINE_PREFIX = 22
 """The prefix length of a lab's subnet on a container engine.

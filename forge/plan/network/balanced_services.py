@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object
+from praxis_frozen import Frozen
 
 
 class BalancedService(Frozen):

@@ -4,8 +4,8 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from forge.frozen import Frozen
 from forge.plan.values import Condition, Desired, Key
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:  # slow to import, and `logs` needs no schema
     from forge.spec.services import Service

@@ -2,8 +2,8 @@
 
 from collections.abc import Collection, Iterator, Sequence
 
-from forge.frozen import Frozen
 from forge.plan.resources import PortBinding, ServiceResource
+from praxis_frozen import Frozen
 
 
 class Listener(Frozen):

@@ -9,7 +9,7 @@ from dataclasses import field
 from ipaddress import IPv4Address
 
 from forge.errors import UsageError
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 type Pool = tuple[str, ...]
 

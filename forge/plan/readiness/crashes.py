@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping
 
-from forge.frozen import Frozen
 from forge.plan.details import Mark
 from forge.plan.readiness.states import Program, judge, service_state
 from forge.plan.values import Observed, Phase
+from praxis_frozen import Frozen
 
 
 class ServiceRun(Frozen):

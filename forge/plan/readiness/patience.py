@@ -4,8 +4,8 @@ import math
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from forge.frozen import Frozen
 from forge.plan.readiness.states import Cause, State, Verdict
+from praxis_frozen import Frozen
 
 PATIENCE_S = 60.0
 """The seconds that `up` waits for a service or workload that it has changed to become ready.

@@ -9,9 +9,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import field, replace
 from enum import Enum, IntEnum, StrEnum, auto
 
-from forge.frozen import Frozen
 from forge.plan.readiness.crash_loops import SLOW_START_S, crash_period_s, survival_s
 from forge.plan.values import EndedRun, Observed, Phase
+from praxis_frozen import Frozen
 
 MIN_UPTIME_S = 4.0
 """How long a program without a probe must stay up to count as ready.

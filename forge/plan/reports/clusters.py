@@ -1,7 +1,7 @@
 """The rows of `cluster list`."""
 
-from forge.frozen import Frozen
 from forge.plan.values import Observed
+from praxis_frozen import Frozen
 
 
 class ClusterSummary(Frozen):

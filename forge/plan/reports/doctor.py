@@ -3,12 +3,12 @@
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 
-from forge.frozen import Frozen
 from forge.plan.faults.links import MODULES_FIX, NETEM
 from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import ImageResource, PullPolicy
 from forge.probes.result import ProbeResult
 from forge.spec.services import Service
+from praxis_frozen import Frozen
 
 
 class Severity(StrEnum):

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from enum import StrEnum
 
-from forge.frozen import Frozen
 from forge.plan.values import Owner
+from praxis_frozen import Frozen
 
 
 class EnvironmentStatus(StrEnum):

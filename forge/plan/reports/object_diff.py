@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Key, Verb
 from forge.spec.redaction.logs import LogRedactor
@@ -14,6 +13,7 @@ from forge.spec.redaction.names import CERTAIN_ENDING
 from forge.spec.redaction.plain import doubtful_arguments, is_plain_setting
 from forge.spec.redaction.shape import masked_line
 from forge.spec.redaction.values import MASK, without_secrets
+from praxis_frozen import Frozen
 
 _BOOKKEEPING = (
     "dev.praxis.forge/managed",

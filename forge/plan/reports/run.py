@@ -5,9 +5,9 @@ from dataclasses import field
 from enum import StrEnum
 
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Verb
+from praxis_frozen import Frozen
 
 VERBOSE_ONLY = "| "
 """The prefix of a progress line that is shown only with --verbose, such as a chart's NOTES."""

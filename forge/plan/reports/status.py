@@ -5,7 +5,6 @@ from dataclasses import replace
 from enum import StrEnum
 
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.plan.captures import describe_moves
 from forge.plan.details import Mark
 from forge.plan.faults.records import Fault
@@ -18,6 +17,7 @@ from forge.plan.resources import StepResource
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.probes.result import ProbeResult
 from forge.spec.lifetime import Lifetime
+from praxis_frozen import Frozen
 
 NOT_CREATED = "not created yet"
 

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import field
 
-from forge.frozen import Frozen
 from forge.plan.resources.fields import HASHED_IF_SET
+from praxis_frozen import Frozen
 
 
 class AuthorityResource(Frozen):

@@ -5,8 +5,8 @@ from dataclasses import field
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from forge.frozen import Frozen
 from forge.plan.resources.fields import HASHED_AS_EMPTY, HASHED_IF_SET, NOT_HASHED, Secret
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from forge.plan.build_context.context_copies import ContextCopy

@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass, field
 
-from forge.frozen import Frozen
 from forge.plan.resources.fields import HASHED_IF_SET
 from forge.plan.resources.services import (
     PortBinding,
 )
+from praxis_frozen import Frozen
 
 
 class NetworkResource(Frozen):

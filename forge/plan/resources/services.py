@@ -4,11 +4,11 @@ from collections.abc import Mapping
 from dataclasses import field
 from enum import StrEnum
 
-from forge.frozen import Frozen
 from forge.plan.resources.fields import HASHED_AS_EMPTY, HASHED_IF_SET, NOT_HASHED, Secret, made_from
 from forge.plan.resources.images import (
     PullPolicy,
 )
+from praxis_frozen import Frozen
 
 
 class NetworkMode(StrEnum):

@@ -9,10 +9,10 @@ import posixpath
 from collections.abc import Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 
-from forge.frozen import Frozen
 from forge.plan.build_context.context_copies import why_it_needs_a_build
 from forge.plan.build_context.ignore import DockerIgnore
 from forge.plan.resources import LiveRule, LiveSources
+from praxis_frozen import Frozen
 
 MOST_UPDATES = 50
 """The most live updates before a full build. Each adds a layer, and Docker allows 125 in an image."""

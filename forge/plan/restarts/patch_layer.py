@@ -9,7 +9,7 @@ import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class NeedsBuild(Exception):

@@ -7,9 +7,9 @@ hash.
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum, auto
 
-from forge.frozen import Frozen
 from forge.plan.causes import Causes, Reason, because
 from forge.plan.values import Change, Key, Verb
+from praxis_frozen import Frozen
 
 _WRITES = (Verb.CREATE, Verb.UPDATE, Verb.REPLACE)
 

@@ -8,11 +8,11 @@ from dataclasses import replace
 from typing import Final
 
 from forge.errors import UsageError
-from forge.frozen import Frozen
 from forge.plan.faults.records import Fault
 from forge.plan.interfaces.host import AS_SERVICE, CommandSettings
 from forge.plan.resources import RestartPolicy, ServiceResource
 from forge.plan.values import Key
+from praxis_frozen import Frozen
 
 KIND: Final = "run"
 _LONGEST_STEM = 48

@@ -9,10 +9,10 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from forge.frozen import Frozen
 from forge.plan.details import Detail, Mark
 from forge.plan.resources import DiskResource
 from forge.plan.values import Desired, Key, Observed, Owner, Recorded
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from forge.plan.interfaces.resource_kind import PlanContext

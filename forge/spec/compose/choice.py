@@ -7,8 +7,8 @@ import posixpath
 from collections.abc import Sequence
 from dataclasses import replace
 
-from forge.frozen import Frozen
 from forge.spec.compose.project import ComposeFailed, ComposeReader, ComposeRequest, Project
+from praxis_frozen import Frozen
 
 _SECTIONS = ("services", "volumes", "networks", "secrets", "configs")
 NO_FLAGS = ComposeRequest(files=())

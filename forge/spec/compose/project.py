@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from forge.frozen import Frozen
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Severity
+from praxis_frozen import Frozen
 
 type Fields = dict[str, Any]
 """A JSON-like dict: part of the output of `docker compose config`, or forge.yaml fields made from it."""

@@ -9,9 +9,9 @@ from typing import Any
 
 import yaml
 
-from forge.frozen import Frozen
 from forge.spec.parser.nodes import Span
 from forge.spec.parser.text import lines_of
+from praxis_frozen import Frozen
 
 MAX_DEPTH = 64
 """The maximum nesting depth of YAML. Real labs have 12 levels; Helm values rarely exceed 20."""

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from forge.frozen import Frozen
 from forge.spec.parser.scalars import Scalar, SpelledFloat
+from praxis_frozen import Frozen
 
 Path = tuple[str | int, ...]
 

@@ -8,11 +8,11 @@ import re
 from bisect import bisect_right
 from collections.abc import Collection, Iterable
 
-from forge.frozen import Frozen
 from forge.spec.parser.nodes import Node, Path, Span
 from forge.spec.problems import Excerpt
 from forge.spec.redaction.spans import holds_secrets, secret_spans
 from forge.spec.redaction.values import MASK, doubtful_words, without_userinfo
+from praxis_frozen import Frozen
 
 _MAX_LINE = 160  # longer lines are truncated around the caret to fit a terminal
 

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterator, Sequence
 from itertools import accumulate
 
-from forge.frozen import Frozen
 from forge.spec.redaction.values import MASK
+from praxis_frozen import Frozen
 
 Span = tuple[int, int]
 

@@ -6,7 +6,6 @@ reads.
 
 from collections.abc import Iterator
 
-from forge.frozen import Frozen
 from forge.spec.expression import bound_expressions, parse
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path, dotted
@@ -15,6 +14,7 @@ from forge.spec.rules.graph import find_cycles
 from forge.spec.rules.template_uses import Capture, StackInstance, TemplateAnalysis, TemplateUse
 from forge.spec.rules.templates import in_file
 from forge.spec.source import Source
+from praxis_frozen import Frozen
 
 type Node = tuple[str, int]
 """One stack on one cluster, as the cluster's name and the stack's index in its `stacks` list."""

@@ -7,12 +7,12 @@ import posixpath
 import re
 from collections.abc import Iterator, Mapping
 
-from forge.frozen import Frozen
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.rules.walk import all_leaf_steps
 from forge.spec.source import Source
+from praxis_frozen import Frozen
 
 CERTIFICATE_FOLDER = ".forge/runtime/certs"
 _LOOKS_LIKE_A_FILE = re.compile(r".*\.(json|ya?ml|toml|conf|cfg|ini|crt|pem|key|txt|env|properties|sock)")

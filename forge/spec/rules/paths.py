@@ -7,7 +7,6 @@ import posixpath
 import re
 from collections.abc import Iterator
 
-from forge.frozen import Frozen
 from forge.spec.files import Files, Found, escapes_root
 from forge.spec.images import Build
 from forge.spec.model import Environment
@@ -18,6 +17,7 @@ from forge.spec.rules.walk import all_steps, field_path
 from forge.spec.services import Service
 from forge.spec.source import Source
 from forge.spec.stacks import StepType
+from praxis_frozen import Frozen
 
 _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 

@@ -7,11 +7,11 @@ and an omitted address cover both families.
 import ipaddress
 from collections.abc import Collection, Iterator
 
-from forge.frozen import Frozen
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem, Severity
 from forge.spec.source import Source
+from praxis_frozen import Frozen
 
 
 class _Listener(Frozen):

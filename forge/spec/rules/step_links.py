@@ -9,10 +9,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from forge.frozen import Frozen
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.rules.template_uses import LeafUse, Scope, StackInstance, in_stack, render_static
+from praxis_frozen import Frozen
 
 _COPIED_KINDS = dict.fromkeys(("cm", "configmap", "configmaps"), "configmap")
 _COPIED_KINDS |= dict.fromkeys(("secret", "secrets"), "secret")

@@ -10,7 +10,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
-from forge.frozen import Frozen
 from forge.spec.expression import (
     NoCondition,
     TemplateSyntaxError,
@@ -30,6 +29,7 @@ from forge.spec.rules.walk import field_path, templated_fields, texts
 from forge.spec.source import Source
 from forge.spec.stacks import ForEachStep, Step, StepType
 from forge.spec.typed_values import whole_property
+from praxis_frozen import Frozen
 
 MAX_STEPS = 50_000
 """The maximum number of steps whose templates are checked during validation.

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from dataclasses import field, replace
 
 from forge.errors import Place
-from forge.frozen import Frozen
 from forge.spec.expression import (
     ROOTS,
     Expression,
@@ -30,6 +29,7 @@ from forge.spec.rules.walk import all_steps, texts
 from forge.spec.source import Source
 from forge.spec.stacks import StepType
 from forge.spec.suggestions import did_you_mean
+from praxis_frozen import Frozen
 
 
 class _TemplateProblem(Frozen):

@@ -11,7 +11,6 @@ import hmac
 import json
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from forge.frozen import Frozen
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import CommandEdit, Object, ObjectRef
 from forge.plan.values import Desired, Key, Recorded
@@ -19,6 +18,7 @@ from forge.stack.objects.drift import observe_objects
 from forge.stack.objects.field_sets import MISSING, FieldPath, paths_in, pointer_to, value_at
 from forge.stack.objects.ignored_fields import is_ignored
 from forge.stack.objects.inventory import Identity
+from praxis_frozen import Frozen
 
 
 def awaited_steps(step: Key, desired: Mapping[Key, Desired]) -> dict[str, list[Key]]:

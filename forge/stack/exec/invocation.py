@@ -9,12 +9,12 @@ from dataclasses import field
 from typing import Literal
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.plan.interfaces.clusters import NodeAccess
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.interfaces.tools import CommandResult
 from forge.stack.exec.commands import contexts_of
+from praxis_frozen import Frozen
 
 NodeChoice = Literal["all", "control-planes", "first-control-plane", "workers"]
 

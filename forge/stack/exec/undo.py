@@ -14,7 +14,6 @@ from pathlib import Path
 
 from forge import delete
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyContext
@@ -23,6 +22,7 @@ from forge.plan.resources import Driver, StepResource
 from forge.stack.exec.invocation import Invocation
 from forge.stack.expand import rendered_so_far
 from forge.stack.objects.cluster_view import ClusterView
+from praxis_frozen import Frozen
 
 FOLDER = "secrets/_undo"
 """The folder of the saved undo commands, relative to the state directory."""

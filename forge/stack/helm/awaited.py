@@ -1,6 +1,5 @@
 """Work out from a release's record which objects helm is waiting for, and how they are doing."""
 
-from forge.frozen import Frozen
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef
 from forge.stack.helm.storage import located_objects
@@ -9,6 +8,7 @@ from forge.stack.readiness.custom_resources import is_custom
 from forge.stack.readiness.jobs import outcome
 from forge.stack.readiness.objects import has_pods, readiness
 from forge.stack.readiness.pod_status import ConditionCheck
+from praxis_frozen import Frozen
 
 _UNFINISHED = ("Running", "Unknown", "Failed")
 """The phases of a hook that helm has started, and has not recorded as successful."""

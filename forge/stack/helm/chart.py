@@ -8,7 +8,6 @@ from dataclasses import field
 import yaml
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import Chart, HelmRelease
@@ -18,6 +17,7 @@ from forge.stack.helm.local_chart import LocalChart, read_chart
 from forge.stack.helm.storage import split_crds
 from forge.stack.inputs import is_local
 from forge.stack.step import StepSources
+from praxis_frozen import Frozen
 
 _VALUES = "{values}"
 _ARCHIVE = "{chart}"

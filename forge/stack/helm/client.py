@@ -6,7 +6,6 @@ from dataclasses import replace
 
 from forge import delete
 from forge.errors import ToolMissing
-from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import Kube
@@ -18,6 +17,7 @@ from forge.stack.exec.commands import command_failed
 from forge.stack.helm.handover import ReleaseObjects
 from forge.stack.helm.storage import record_ref, release_objects, with_status
 from forge.stack.objects.other_labs import other_lab
+from praxis_frozen import Frozen
 
 
 class HelmClient(Frozen):

@@ -6,7 +6,6 @@ CRDs are shared by the whole cluster, so an annotation names the one release tha
 from collections.abc import Iterable, Iterator
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.notes import WarningNote
 from forge.plan.data_safety.ownership import CRD_OF, annotation, is_owned
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
@@ -22,6 +21,7 @@ from forge.stack.readiness.conditions import WaitState
 from forge.stack.readiness.objects import readiness
 from forge.stack.step import StepType
 from forge.stack.task import StepTask
+from praxis_frozen import Frozen
 
 
 class ChartCrd(Frozen):

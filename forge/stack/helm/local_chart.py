@@ -11,9 +11,9 @@ from typing import NamedTuple
 import yaml
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.stack.directories import list_files
+from praxis_frozen import Frozen
 
 _LOCAL = "file://"
 _ESCAPE_OR_SET = re.compile(r"\\(?P<escaped>.)|\[(?P<negated>\^?)(?P<members>(?:\\.|[^\]\\])+)\]")

@@ -9,8 +9,8 @@ only its events tell a slow pull from a second failure.
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object
+from praxis_frozen import Frozen
 
 _JUST_FAILED = "ErrImagePull"
 _RETRIED = (_JUST_FAILED, "ImagePullBackOff")

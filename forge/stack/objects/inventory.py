@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from forge.errors import ForgeError
-from forge.frozen import Frozen
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
@@ -16,6 +15,7 @@ from forge.plan.resources import StepResource
 from forge.stack.expand import expand_resource
 from forge.stack.namespaces import DefaultNamespaces
 from forge.stack.step import BaseStep, StepType
+from praxis_frozen import Frozen
 
 type Identity = tuple[str, str, str, str]
 """An object's identity: its group, kind, namespace (empty if cluster-scoped) and name."""

@@ -7,9 +7,9 @@ so an item with that name and more fields may just as well be someone else's.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object
 from forge.threads import IMPORT_LOCK
+from praxis_frozen import Frozen
 
 
 class AddedItem(Frozen):

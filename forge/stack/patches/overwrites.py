@@ -9,11 +9,11 @@ import copy
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object
 from forge.stack.patches.added_items import AddedItem, by_name, has_names, named_additions
 from forge.stack.patches.dns_zones import without_own_zones
 from forge.stack.patches.json_patch import is_value_of
+from praxis_frozen import Frozen
 
 type Segment = str | dict[str, Any]
 

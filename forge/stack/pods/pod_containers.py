@@ -5,10 +5,10 @@ from datetime import datetime
 from fnmatch import fnmatchcase
 from itertools import product
 
-from forge.frozen import Frozen
 from forge.plan.interfaces.kube import LogQuery
 from forge.plan.objects import Object
 from forge.stack.pods import in_place
+from praxis_frozen import Frozen
 
 SYSTEM_NAMESPACES = ("kube-system", "local-path-storage", "metallb-system")
 WITH_PODS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job", "CronJob", "Pod")

@@ -4,8 +4,8 @@ import json
 from collections.abc import Iterator
 from typing import Final
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object
+from praxis_frozen import Frozen
 
 RESTART_ON_MOUNT_CHANGE: Final = "dev.praxis.forge/restart-on-mount-change"
 """The annotation that makes Forge restart a workload when a mounted ConfigMap or Secret changes.

@@ -15,7 +15,6 @@ from dataclasses import field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object
 from forge.plan.readiness.states import Cause, Program, State, judge
 from forge.stack.pods import in_place
@@ -29,6 +28,7 @@ from forge.stack.readiness.status_conditions import (
     without_stale_status,
 )
 from forge.threads import IMPORT_LOCK
+from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
     from forge.jsonpath import JsonPath

@@ -22,7 +22,6 @@ will ever get one.
 import re
 from collections.abc import Iterator
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object
 from forge.plan.readiness.states import Cause, Verdict, not_judged
 from forge.stack.readiness.conditions import WaitCondition, WaitState, evaluate_condition
@@ -35,6 +34,7 @@ from forge.stack.readiness.status_conditions import (
     is_true,
     status_of,
 )
+from praxis_frozen import Frozen
 
 _AN_ERROR = re.compile(r"(?!Not?[A-Z])\w*(Error|Failed|Failure)")
 """Matches a condition's reason that reports an error, such as `ReconcileError`, but not `NoError`."""

@@ -5,7 +5,6 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Any, Final
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness.states import Cause, Program, State, Verdict, judge
 from forge.plan.values import Key
@@ -14,6 +13,7 @@ from forge.stack.readiness.conditions import WaitState, evaluate_condition, pars
 from forge.stack.readiness.custom_resources import is_custom, judge_resource
 from forge.stack.readiness.jobs import job_program
 from forge.stack.readiness.old_pods import why_pods_stay
+from praxis_frozen import Frozen
 
 
 class Readiness(StrEnum):

@@ -1,7 +1,7 @@
 """Read the conditions in an object's status, for `wait` steps and for readiness."""
 
-from forge.frozen import Frozen
 from forge.plan.objects import Object
+from praxis_frozen import Frozen
 
 NOT_OBSERVED = "the controller has not observed its latest generation"
 

@@ -3,7 +3,6 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -16,13 +15,13 @@ from grid.admin.status.probe import EdgeClient, edge_client
 from grid.admin.status.probe_run import run_probes
 from grid.admin.status.snapshot import Snapshot
 from grid.folder import layout
+from praxis_frozen import Frozen
 
 _RECORD_S = 10.0
 """The seconds to wait for a cluster's operator to record the results of the probe requests."""
 
 
-@dataclass(frozen=True, slots=True)
-class StatusOptions:
+class StatusOptions(Frozen):
     """The flags of `grid-admin status`. `folders` are searched in order for this machine's sites."""
 
     folders: tuple[Path, ...]
@@ -35,8 +34,7 @@ class StatusOptions:
     key_file: Path | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class _Source:
+class _Source(Frozen):
     """A site that `grid-admin status` reports on.
 
     Attributes:

@@ -1,7 +1,6 @@
 """Turn a status snapshot into table rows: each site's and model's state, and the cause of any fault."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
 from grid.admin.certificates import key_id, pem
 from grid.admin.status.models import model_rows
@@ -16,13 +15,13 @@ from grid.crd.provider import InferenceProvider
 from grid.crd.site import GridSite
 from grid.mesh.site_trust import ca_identity
 from grid.seal.chain import CaIdentity, authorities, trusted_until
+from praxis_frozen import Frozen
 
 _NO_CONNECTION = ("ConnectionFailed", "ConnectTimeout")
 _CA_ID_CHARACTERS = 8
 
 
-@dataclass(frozen=True, slots=True)
-class Diagnosis:
+class Diagnosis(Frozen):
     sites: list[SiteRow]
     models: list[ModelRow]
     problems: list[str]

@@ -4,7 +4,6 @@ Each entry has the health that the provider's own site reports.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from grid.admin.status.rows import OK, UNSEEN, Verdict, false_conditions
 from grid.admin.status.snapshot import Snapshot
@@ -12,12 +11,12 @@ from grid.contract.names import is_api_cluster
 from grid.crd.provider import InferenceProvider
 from grid.crd.routing_cluster import routing_cluster
 from grid.crd.site import GossipedProvider
+from praxis_frozen import Frozen
 
 _NO_MODEL = "this provider has no model yet"
 
 
-@dataclass(frozen=True, slots=True)
-class Offer:
+class Offer(Frozen):
     """A model, tool or agent of one provider, as `grid-admin status` lists it.
 
     Attributes:

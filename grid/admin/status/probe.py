@@ -17,6 +17,7 @@ from grid.admin.folder import AdminError, GridFolder
 from grid.contract import probe_ticket
 from grid.contract.text import text_of
 from grid.tls import system_context
+from praxis_frozen import Frozen
 
 _TIMEOUT_S = 120.0  # a server may first have to load the model
 _CONNECT_S = 10.0
@@ -104,8 +105,7 @@ class ProbeResults:
     first_names: dict[str, str] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class EdgeClient:
+class EdgeClient(Frozen):
     """An HTTP client that sends the requests of `grid-admin status --probe` to one edge gateway.
 
     Attributes:

@@ -16,10 +16,10 @@ from grid.crd.network_status import OverlayStatus
 from grid.crd.provider import InferenceProvider, read_provider
 from grid.crd.site import GridSite, read_site
 from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, Document
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True)
-class GatewayView:
+class GatewayView(Frozen):
     """The state of one gateway that takes clients' requests.
 
     Attributes:

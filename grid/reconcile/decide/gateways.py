@@ -17,6 +17,7 @@ from grid.reconcile.decide.sites import location_of
 from grid.reconcile.observed_state import ObservedState, StoredOverlay
 from grid.scoring.distance import UNKNOWN_LOCATION
 from grid.scoring.offer import GatewayProfile, GatewayView
+from praxis_frozen import Frozen
 
 # A Kubernetes object name (RFC 1123 subdomain).
 _OBJECT_NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", re.ASCII)
@@ -25,8 +26,7 @@ _OBJECT_NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", re.ASCII)
 type GatewayKey = tuple[str, str, str]
 
 
-@dataclass(frozen=True, slots=True)
-class OverlayState:
+class OverlayState(Frozen):
     """One gateway's last overlay, with its text and rankings, kept between reconciles.
 
     Attributes:

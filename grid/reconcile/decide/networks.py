@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from grid.crd.network import GridNetwork
 from grid.crd.site import GridSite
@@ -14,10 +14,10 @@ from grid.reconcile.decide.sites import SiteState
 from grid.reconcile.decide.spend import NetworkSpend, network_spend
 from grid.reconcile.observed_state import ObservedState, StoredOverlay
 from grid.scoring.rank import RankingPolicy
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class NetworkContext:
+class NetworkContext(Frozen):
     """A network's sites, providers, gateways and policy for one reconcile.
 
     Attributes:

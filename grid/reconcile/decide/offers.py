@@ -6,7 +6,7 @@ same state machine. An unchanged provider keeps the same Offer objects, so ranki
 
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from grid.contract.digest import stable_id
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
@@ -27,6 +27,7 @@ from grid.scoring.health import ProviderPhase
 from grid.scoring.load_weight import UNLOADED, LoadWeight
 from grid.scoring.offer import Freshness, Offer
 from grid.scoring.signals import Signals, Weights, base_score
+from praxis_frozen import Frozen
 
 type ProviderKey = tuple[str, str, str]
 
@@ -52,8 +53,7 @@ _ALL, _EXISTING_ONLY = Drain.ALL, Drain.EXISTING_ONLY
 _LIVE = frozenset({Membership.ALIVE, Membership.SUSPECT})
 
 
-@dataclass(frozen=True, slots=True)
-class AdmissionRules:
+class AdmissionRules(Frozen):
     """A network's admission settings. `strategy` selects load signals; `ttl_s` expires stale providers."""
 
     admission: HysteresisPolicy
@@ -63,8 +63,7 @@ class AdmissionRules:
     resorts_to_healthy: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class SiteContext:
+class SiteContext(Frozen):
     """The state of a provider's site, as an input to admission.
 
     remote: True if the provider was learned through gossip.
@@ -80,8 +79,7 @@ class SiteContext:
     grace: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ProviderAdmission:
+class ProviderAdmission(Frozen):
     """The inputs and results of a provider's last admission step.
 
     stable_until: the results remain valid until this time if the inputs do not change.

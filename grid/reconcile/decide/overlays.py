@@ -8,7 +8,7 @@ rewritten.
 
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from grid.contract.names import label_value
 from grid.contract.overlay import Candidate, Overlay
@@ -27,13 +27,13 @@ from grid.reconcile.observed_state import ObservedState, StoredOverlay
 from grid.scoring.constraints import refuse
 from grid.scoring.offer import GatewayView
 from grid.scoring.rank import RankingPolicy
+from praxis_frozen import Frozen
 
 # A revision label is a number, or `sha256:` and 64 digits.
 _LONGEST_LABEL = 80
 
 
-@dataclass(frozen=True, slots=True)
-class OverlayResult:
+class OverlayResult(Frozen):
     """The result of reconciling one gateway's overlay.
 
     Attributes:

@@ -7,7 +7,7 @@ applied, deciding again yields none.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from grid.mesh.model import ProviderCapacity
 from grid.mesh.spend_codec import SpendGossip
@@ -31,10 +31,10 @@ from grid.reconcile.decide.statuses.provider import provider_statuses
 from grid.reconcile.decide.statuses.site import SiteStatusCache, site_statuses
 from grid.reconcile.decide.topology.configmaps import orphaned_topologies, render_topologies
 from grid.reconcile.observed_state import ObservedState
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class ReconcileState:
+class ReconcileState(Frozen):
     """State carried from one reconcile to the next. A new leader starts with an empty one.
 
     configmaps: the (namespace, name) of each overlay in `overlays`.
@@ -49,8 +49,7 @@ class ReconcileState:
     spend: Mapping[tuple[str, str], NetworkSpend] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class Decision:
+class Decision(Frozen):
     """The result of one reconcile.
 
     actions: the writes to apply, in order.

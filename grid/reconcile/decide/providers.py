@@ -7,7 +7,7 @@ determine the phase of all others.
 
 import math
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from grid.contract.names import LABEL_ONLY_SITE
 from grid.contract.overlay import is_identifier
@@ -33,12 +33,12 @@ from grid.reconcile.provider_settings import (
 )
 from grid.scoring.health import ProbeResult, ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
+from praxis_frozen import Frozen
 
 _PER_1K = 1 / 1000  # the CRD prices per million tokens, scoring per thousand
 
 
-@dataclass(frozen=True, slots=True)
-class ProviderState:
+class ProviderState(Frozen):
     """The evaluated state of a local InferenceProvider.
 
     Attributes:

@@ -5,7 +5,7 @@ So stored candidates start to age at the first contact with the mesh, as if thei
 """
 
 from collections.abc import Container, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.overlay import Admission, Candidate, Tier
@@ -19,10 +19,10 @@ from grid.scoring.distance import SiteLocation, distance
 from grid.scoring.offer import Freshness, GatewayView, Offer
 from grid.scoring.rank import RankingPolicy
 from grid.scoring.signals import LOCALITY, BackendKind
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class RetainedCandidates:
+class RetainedCandidates(Frozen):
     """One gateway's candidates from before a restart, which gossip has not confirmed yet.
 
     Attributes:

@@ -12,8 +12,6 @@ connection failures do not, unless gossip has declared the site dead. Nor does a
 certificate.
 """
 
-from dataclasses import dataclass
-
 from grid.crd.site import GridSite
 from grid.mesh.addresses import split
 from grid.mesh.model import Membership, SiteMember
@@ -29,6 +27,7 @@ from grid.reconcile.observed_state import (
 from grid.scoring.distance import SiteLocation
 from grid.scoring.health import ProviderPhase
 from grid.seal.chain import authorities
+from praxis_frozen import Frozen
 
 ACTIVE = "Active"
 GATEWAY_UNREACHABLE = "GatewayUnreachable"
@@ -46,8 +45,7 @@ TRANSITIONS: dict[str, frozenset[str]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class SiteState:
+class SiteState(Frozen):
     """A GridSite's phase, with its reason and any error message.
 
     Only an Active site gets traffic. Even an Active site may have an error message.

@@ -10,7 +10,7 @@ A site whose ledger is lost or old takes its spend back from its peers; see `bud
 
 import math
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from decimal import Decimal
 from typing import Any, Final
 
@@ -31,13 +31,13 @@ from grid.reconcile.decide.budgets.recovery import take_back, usable_answers
 from grid.reconcile.decide.budgets.slots import MICRO_PER_CENT, SlotTable
 from grid.reconcile.decide.budgets.sources import SourceTable
 from grid.reconcile.observed_state import ObservedState
+from praxis_frozen import Frozen
 
 MICRO_PER_USD: Final = 1_000_000
 _MAX_EXHAUSTED_BYTES: Final = 64_000
 
 
-@dataclass(frozen=True, slots=True)
-class NetworkSpend:
+class NetworkSpend(Frozen):
     """One network's tenant spend after a reconcile.
 
     Attributes:
@@ -70,8 +70,7 @@ class NetworkSpend:
         return resets
 
 
-@dataclass(frozen=True, slots=True)
-class _Budgets:
+class _Budgets(Frozen):
     """The tenants whose spend is tracked, and the current period of those that have one."""
 
     tenants: set[str]
@@ -92,8 +91,7 @@ class _Budgets:
         return all_time | {self.capped_counter(tenant) for tenant in self.tenants}
 
 
-@dataclass(frozen=True, slots=True)
-class _OpenLedger:
+class _OpenLedger(Frozen):
     """The mutable form of a network's spend ledger, which one reconcile updates and then stores."""
 
     table: SlotTable

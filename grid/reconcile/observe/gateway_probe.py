@@ -28,6 +28,7 @@ from grid.reconcile.observed_state import CONNECTION_ERRORS, SiteProbe, TlsResul
 from grid.scoring.health import HealthThresholds, ProbeResult, initial_health, record_probe
 from grid.seal.chain import CaIdentity, has_name
 from grid.seal.trust import LeafCertificate, parse_leaf
+from praxis_frozen import Frozen
 
 log = logging.getLogger(__name__)
 EVERY_S = 2.0
@@ -41,8 +42,7 @@ _VERIFY = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeTarget:
+class ProbeTarget(Frozen):
     """A gateway address that the operator probes over mutual TLS, and the identity that it must present.
 
     Attributes:

@@ -1,12 +1,10 @@
 """Compute the prefix cache hit ratio over the last minute from lifetime counters."""
 
-from dataclasses import dataclass
-
 from grid.reconcile.observe.latency import WINDOW_S
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class HitRatioWindow:
+class HitRatioWindow(Frozen):
     """The prefix cache hit ratio over the last minute, with the scrapes behind it.
 
     Each scrape is (time, hits, lookups). `ratio` keeps its last value while there are no lookups.

@@ -6,7 +6,8 @@ is kept. Like Prometheus's `histogram_quantile`, it interpolates linearly and ca
 
 import math
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+
+from praxis_frozen import Frozen
 
 WINDOW_S = 60.0
 _SHARE = 0.99
@@ -15,8 +16,7 @@ _SHARE = 0.99
 type Buckets = tuple[tuple[float, float], ...]
 
 
-@dataclass(frozen=True, slots=True)
-class LatencyWindow:
+class LatencyWindow(Frozen):
     """A server's P99 latency over the last minute, with the histogram scrapes behind it.
 
     scrapes: (time, buckets), oldest first, covering the last minute plus one earlier scrape.

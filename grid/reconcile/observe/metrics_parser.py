@@ -12,7 +12,7 @@ values are ignored.
 import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -23,6 +23,7 @@ from grid.reconcile.observe import metric_names
 from grid.reconcile.observe.latency import Buckets, cumulative
 from grid.reconcile.observed_state import ScrapeReason
 from grid.scoring.signals import Signals
+from praxis_frozen import Frozen
 
 # A vLLM page is about 60 KiB, and ten times that on a busy server.
 MAX_BYTES = 1024 * 1024
@@ -55,8 +56,7 @@ class ScrapeRejected(Exception):
         self.reason = reason
 
 
-@dataclass(frozen=True, slots=True)
-class ScrapeResult:
+class ScrapeResult(Frozen):
     """The values extracted from one Prometheus metrics page of a provider.
 
     Attributes:
@@ -83,8 +83,7 @@ class ScrapeResult:
     is_pool: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class _Sample:
+class _Sample(Frozen):
     """One Prometheus sample, named by the selector that matched it. `at` is optional, in Unix seconds."""
 
     name: str

@@ -21,6 +21,7 @@ from grid.reconcile.observe.periodic import PeriodicTasks
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.reconcile.observed_state import PROBE_SECRET, SITE_SECRET, DiscoveredModels
 from grid.reconcile.provider_settings import DEFAULT_CREDENTIAL_KEY, discovery_error, settings_error
+from praxis_frozen import Frozen
 
 EVERY_S = 5.0
 MAX_MODELS = 1024
@@ -29,8 +30,7 @@ _RUNS_AT_VENDOR = re.compile(r":(.+-)?cloud$")
 """Matches the tag of Ollama's paid cloud models, which it lists beside the local ones."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Source:
+class _Source(Frozen):
     """The URL and credentials for reading a provider's model list.
 
     `refusal` is the reason why the list must not be read, or "".

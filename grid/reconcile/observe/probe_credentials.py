@@ -5,20 +5,19 @@ A provider can name only keys of these Secrets, so it cannot make the operator s
 
 import re
 import ssl
-from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 
 from grid.crd.base import EndpointTls, SecretRef
 from grid.reconcile.observed_state import CA_KEY, PROBE_SECRET, SITE_SECRET
+from praxis_frozen import Frozen
 
 DEFAULT_FOLDER = Path("/etc/grid/probe-credentials")
 _SECRET_KEY = re.compile(r"[-._a-zA-Z0-9]+")
 _TOKEN = re.compile(rb"[!-~]+")
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeCredentials:
+class ProbeCredentials(Frozen):
     """Loads tokens and TLS contexts for probes from the mounted site Secret and probe Secret.
 
     Methods raise OSError for unusable files.

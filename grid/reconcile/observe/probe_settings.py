@@ -1,7 +1,7 @@
 """Work out where and how often each local provider is checked and scraped."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from urllib.parse import urlsplit
 
 from grid.contract.inference import without_endpoint
@@ -10,14 +10,14 @@ from grid.crd.durations import MIN_INTERVAL_S, seconds
 from grid.crd.network import SCRAPE_EVERY_S, GridNetwork
 from grid.crd.provider import InferenceProvider, MetricsConfig
 from grid.scoring.health import HealthThresholds
+from praxis_frozen import Frozen
 
 HEALTH_EVERY_S = 5.0
 HEALTH_TIMEOUT_S = 5.0
 SCRAPE_TIMEOUT_S = 2.0
 
 
-@dataclass(frozen=True, slots=True)
-class ProviderProbe:
+class ProviderProbe(Frozen):
     """The settings of one periodic health check or scrape.
 
     config: set for a scrape, None for a health check.

@@ -6,7 +6,7 @@ the differences are added up.
 
 import math
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from grid.contract.overlay import MAX_CONCURRENCY
 from grid.reconcile.observe.hit_ratio import HitRatioWindow
@@ -14,10 +14,10 @@ from grid.reconcile.observe.latency import LatencyWindow, combined_p99
 from grid.reconcile.observe.metrics_parser import ScrapeResult
 from grid.scoring.concurrency import LearnedConcurrency, learn, with_headroom
 from grid.scoring.signals import Signals
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class ReplicaHistory:
+class ReplicaHistory(Frozen):
     """One replica's latency, cache hits and learned concurrency, from its earlier scrapes."""
 
     latency: LatencyWindow = field(default_factory=LatencyWindow)

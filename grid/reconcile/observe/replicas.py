@@ -13,6 +13,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from grid.kube.api import ENDPOINT_SLICE, SERVICE, Document, KubeApi, KubeError
+from praxis_frozen import Frozen
 
 MAX_REPLICAS: Final = 256
 # How long a URL without several known replicas is not looked up again.
@@ -21,8 +22,7 @@ _TIMEOUT_S: Final = 2.0
 _SERVICE_NAME = re.compile(r"([a-z][-a-z0-9]*)(?:\.([-a-z0-9]+)(?:\.svc(?:\..*)?)?)?")
 
 
-@dataclass(frozen=True, slots=True)
-class Replicas:
+class Replicas(Frozen):
     """The replicas to scrape for a provider, as `ip:port`.
 
     Without any, the provider's URL itself is scraped. `note` is a remark for the provider's status.

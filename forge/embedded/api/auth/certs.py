@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 # Ten years, like kubeadm's CA, so that certificates outlast the lab.
 _LIFETIME = timedelta(days=3650)

@@ -9,7 +9,7 @@ from forge.embedded.api import status
 from forge.embedded.api.cluster import User
 from forge.embedded.api.machinery.values import Event, Json, ObjectKey, dig
 from forge.embedded.api.storage.store import ObjectStore
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _GROUP = "rbac.authorization.k8s.io"
 ROLES = f"roles.{_GROUP}"

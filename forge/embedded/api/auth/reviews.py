@@ -10,7 +10,7 @@ from forge.embedded.api.auth.tokens import ISSUER, TokenClaims, TokenSigner
 from forge.embedded.api.cluster import Cluster, User
 from forge.embedded.api.machinery.values import Json, ObjectKey, dig
 from forge.embedded.api.schema.model import Cause
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _DEFAULT_LIFETIME_S = 3600
 _MIN_LIFETIME_S = 600

@@ -14,7 +14,7 @@ from jwt.algorithms import ECAlgorithm
 from jwt.utils import base64url_encode
 
 from forge.embedded.api.machinery.values import Json
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 ALGORITHM = "ES256"

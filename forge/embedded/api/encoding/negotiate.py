@@ -7,7 +7,7 @@ kubectl does, gets JSON.
 from functools import lru_cache
 
 from forge.embedded.api import status
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 JSON = "application/json"
 YAML = "application/yaml"

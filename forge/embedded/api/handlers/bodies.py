@@ -15,7 +15,7 @@ from forge.embedded.api.openapi import data
 from forge.embedded.api.operations import documents
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.schema.model import Cause
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 MAX_BYTES = 3 * 1024 * 1024
 _TYPE_FIELDS = ("apiVersion", "kind")

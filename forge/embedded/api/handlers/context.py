@@ -11,7 +11,7 @@ from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse, Stream
 from forge.embedded.api.machinery.values import Json, ObjectKey, Record
 from forge.embedded.api.operations import documents, strategy
 from forge.embedded.api.resources import Resource
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class PodLogHandler(Protocol):

@@ -3,7 +3,7 @@
 from functools import lru_cache
 from urllib.parse import unquote
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _VERBS = {
     "GET": "get",

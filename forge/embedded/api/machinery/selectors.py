@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, Literal
 
 from forge.embedded.api.machinery import names
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 type Operator = Literal["in", "notin", "exists", "!", "gt", "lt"]
 SPECIAL: Final = "=!(),><"

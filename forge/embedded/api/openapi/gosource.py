@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 STRUCT: Final = re.compile(r"^type (\w+) struct ?\{(\})?$")
 ALIAS: Final = re.compile(r"^type (\w+) ([\w.\[\]*]+)$")

@@ -6,7 +6,7 @@ from typing import Any, Final
 from forge.embedded.api.openapi.components import custom_name, reference
 from forge.embedded.api.openapi.data import META, docs, full_name
 from forge.embedded.api.schema.model import JSON
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 LIST_PARAMETERS: Final = (
     "allowWatchBookmarks", "continue", "fieldSelector", "labelSelector", "limit", "resourceVersion",

@@ -15,7 +15,7 @@ from forge.embedded.api.operations import options, reads, strategy, views
 from forge.embedded.api.operations.options import ListOptions, Query
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.schema.model import Cause
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from forge.embedded.api import status
 from forge.embedded.api.schema.model import Cause
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 type Query = Mapping[str, str]
 

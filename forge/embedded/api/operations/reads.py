@@ -13,7 +13,7 @@ from forge.embedded.api.machinery.values import Json, ObjectKey, Record
 from forge.embedded.api.operations import documents, views
 from forge.embedded.api.operations.options import ListOptions
 from forge.embedded.api.resources import Resource
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 type Matches = Callable[[Json], bool]
 

@@ -12,7 +12,7 @@ from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.schema.model import Cause, Schema
 from forge.embedded.api.schema.validate import validate as validate_schema
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 def _no_defaults(document: Json) -> None:

@@ -14,7 +14,7 @@ from forge.embedded.api.schema.cel_library import FUNCTIONS
 from forge.embedded.api.schema.cel_source import code_of
 from forge.embedded.api.schema.cel_tree import CelNode, read
 from forge.embedded.api.schema.model import Schema
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 KINDS: Final = {"BOOL": "bool", "STRING": "string", "DYN": "dyn"}
 TIME_TYPES: Final = {"date-time": "timestamp", "date": "timestamp", "duration": "duration"}

@@ -15,7 +15,7 @@ from urllib.parse import parse_qs, urlsplit
 from forge.embedded.api.machinery import quantity
 from forge.embedded.api.schema import cel_lists
 from forge.embedded.api.schema.patterns import compiled
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 ADDRESS: Final = "ip"
 NETWORK: Final = "cidr"

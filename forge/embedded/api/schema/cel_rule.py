@@ -25,7 +25,7 @@ from forge.embedded.api.schema.cel_rust import RustRule
 from forge.embedded.api.schema.cel_source import with_code_edited, with_untyped_bounds
 from forge.embedded.api.schema.cel_tree import CelNode
 from forge.embedded.api.schema.model import Schema
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 type Scope = Mapping[str, Schema | None]
 type Edit = tuple[int, int, str]

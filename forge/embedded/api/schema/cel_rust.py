@@ -15,7 +15,7 @@ from forge.embedded.api.schema.cel import CelError, CelUnsupported
 from forge.embedded.api.schema.cel_library import FUNCTIONS, Function
 from forge.embedded.api.schema.cel_source import code_of, outline, with_code_edited
 from forge.embedded.api.schema.patterns import compiled
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _BUILT_IN: Final = re.compile(
     r"[_@!-].*|contains|(starts|ends)With|u?int|double|string|bytes|dyn|type|timestamp|duration|get[A-Z]\w+"

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from forge.embedded.api.openapi.wire import fields
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 ANY_VALUE: Final = 2
 EXPR: Final = 4

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 NIL: Final = "<nil>"
 

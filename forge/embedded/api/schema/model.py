@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 JSON = dict[str, Any]
 

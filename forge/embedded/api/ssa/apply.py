@@ -20,7 +20,7 @@ from forge.embedded.api.ssa.merge import merge, remove
 from forge.embedded.api.ssa.outcome import ApplyConflicts, ApplyRejected, ApplyResult, FieldConflict
 from forge.embedded.api.ssa.shapes import json_equal
 from forge.embedded.api.ssa.typed import collapse_atomic, fields, type_errors, with_named_parents
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 __all__ = ["ApplyConflicts", "ApplyRejected", "ApplyResult", "WriteContext", "apply", "track_update"]
 

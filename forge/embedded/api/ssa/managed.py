@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from forge.embedded.api.ssa.fieldset import FieldSet, FieldsV1Error, of, parse
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 APPLY: Final = "Apply"
 UPDATE: Final = "Update"

@@ -3,7 +3,7 @@
 from forge.embedded.api.schema.model import JSON, Cause
 from forge.embedded.api.ssa.fieldset import Path, format_path
 from forge.embedded.api.ssa.managed import ManagerId
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class ApplyRejected(Exception):

@@ -9,7 +9,7 @@ from typing import Any
 
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.openapi import data
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 type Cell = Callable[[Json, datetime], Any]
 

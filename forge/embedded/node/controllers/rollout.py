@@ -14,7 +14,7 @@ from typing import Any
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.node.objects import name_of, uid_of
 from forge.embedded.node.pods import condition, parse_timestamp
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 HASH = "pod-template-hash"
 REVISION = "deployment.kubernetes.io/revision"

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.process.lifecycle import restart
 from forge.embedded.process.spec import Backoff, ProcessPhase, ProcessStatus
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 BACKOFF = Backoff(first_s=0.5, cap_s=60.0, stable_s=10.0)
 """The back-off between restarts of a container.

@@ -25,7 +25,7 @@ from forge.embedded.node.objects import (
 from forge.embedded.node.recorder import EventRecorder
 from forge.embedded.node.runtime.images import ImageMap
 from forge.embedded.process.supervisor import Supervisor
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 ACCESS_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 _STORAGE = {"configMap": CONFIG_MAPS, "secret": SECRETS}

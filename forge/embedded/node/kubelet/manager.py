@@ -27,7 +27,7 @@ from forge.embedded.process.kernel import procfs
 from forge.embedded.process.spec import ProcessStatus
 from forge.embedded.process.supervisor import Supervisor
 from forge.embedded.process.surroundings import environ
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 log = logging.getLogger("forge.embedded.node.kubelet")  # a stable name: it appears in the JSON log
 _RENEW_S = 60.0

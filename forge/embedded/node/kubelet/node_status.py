@@ -4,7 +4,7 @@ import platform
 
 from forge.embedded.api.handlers.nonresource import GIT_VERSION
 from forge.embedded.api.machinery.values import Json
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 EMBEDDED = "forge.praxis.dev/embedded"
 _PODS = "250"

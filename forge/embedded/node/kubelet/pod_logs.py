@@ -22,7 +22,7 @@ from forge.embedded.process.spec import ProcessStatus
 from forge.embedded.process.supervisor import Supervisor
 from forge.embedded.process.surroundings import follow
 from forge.embedded.process.surroundings.follow import LogLine, LogReader
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _POLL_S = 0.05
 """The seconds between polls when following a log."""

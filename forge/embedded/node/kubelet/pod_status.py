@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from forge.embedded.api.machinery.values import Json, dig
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _ORDER = ("PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled")
 

@@ -10,9 +10,9 @@ from forge.embedded.node.probes.thresholds import ProbeKind, ProbeState
 from forge.embedded.process.lifecycle import probes
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.probes import network
 from forge.probes.result import ProbeResult
+from praxis_frozen import Frozen
 
 type ProbeCallback = Callable[[ProbeKind, ProbeState, ProbeState, ProbeResult], None]
 """A callback for each result of a container's probe.

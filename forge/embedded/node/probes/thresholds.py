@@ -9,7 +9,7 @@ from dataclasses import replace
 from enum import StrEnum
 
 from forge.embedded.api.machinery.values import Json
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _FIRST_S = 0.04
 _EAGER_CAP_S = 1.0

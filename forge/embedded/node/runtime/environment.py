@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.node.runtime import downward_api
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _REFERENCE = re.compile(r"\$\$|\$\(([^()]*)\)")
 type Lookup = Callable[[str, str], Json | None]

@@ -7,7 +7,7 @@ from forge.embedded.node.runtime import environment
 from forge.embedded.node.runtime.images import argv
 from forge.embedded.node.runtime.volume_manager import VolumeManager
 from forge.embedded.process.spec import ProcessSpec
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _CLOSING_GRACE_S = 5.0
 """The cap on a container's grace period when the cluster stops, so that `down` does not take 30 s."""

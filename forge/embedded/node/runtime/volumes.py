@@ -7,7 +7,7 @@ from dataclasses import field
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.node.runtime import downward_api
 from forge.embedded.node.runtime.environment import Lookup
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _MODE = 0o644
 type TokenSource = Callable[[str, int], str]

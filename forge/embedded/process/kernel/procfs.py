@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 from forge.embedded.process.kernel import linux
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 MARKER = "PRAXIS_FORGE_ID"
 

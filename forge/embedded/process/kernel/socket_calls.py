@@ -16,7 +16,7 @@ from typing import Any
 
 from forge.embedded.process import seccomp
 from forge.embedded.process.kernel import linux, procfs, sockaddr
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 type Address = tuple[str, int]
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from forge.embedded.process.lifecycle import spawn
 from forge.embedded.process.lifecycle.supervised import ResolvedCommand
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 MAX_OUTPUT = 64 * 1024
 """The most bytes of a probe's or hook's stdout, and of its stderr, that are kept.

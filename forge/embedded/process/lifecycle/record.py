@@ -15,7 +15,7 @@ from pathlib import Path
 from forge import atomic
 from forge.embedded.process.kernel import members, procfs
 from forge.embedded.process.spec import ProcessPhase, ProcessStatus, is_container, to_json
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _FILE = "record.json"
 

@@ -13,7 +13,7 @@ ends or SIGKILL is near.
 
 from enum import Enum, auto
 
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class Parent(Enum):

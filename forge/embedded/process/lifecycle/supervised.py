@@ -37,7 +37,7 @@ from forge.embedded.process.spec import (
 )
 from forge.embedded.process.surroundings import logs, mounts, nested_mounts
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 _READ = 64 * 1024
 _LAST_READS = 32

@@ -32,8 +32,8 @@ from forge.embedded.process.network.pod_calls import PodCalls
 from forge.embedded.process.network.udp_nat import UdpNat
 from forge.embedded.process.relays.peer_relay import begin_connect, in_family
 from forge.embedded.process.spec import OPT_OUT, ProcessSpec
-from forge.frozen import Frozen
 from forge.probes.exemption import mark_as_lab
+from praxis_frozen import Frozen
 
 _TCP_CLOSE = 7
 

@@ -6,7 +6,7 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from forge.embedded.process.kernel import procfs
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 DNS_PORT = 53
 DAEMON_SOCKETS = ("/run/systemd/resolve/io.systemd.Resolve", "/var/run/nscd/socket", "/run/nscd/socket")

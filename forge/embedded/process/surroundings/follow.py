@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import BinaryIO, Protocol
 
 from forge.embedded.process.surroundings import logs
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 POLL_S = 0.05
 _CHUNK = 256 * 1024

@@ -5,7 +5,6 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from forge.frozen import Frozen
 from forge.host.clusters import readiness, restart
 from forge.host.clusters.api import ClusterApi
 from forge.host.clusters.kind import faulted_nodes, recovery
@@ -14,6 +13,7 @@ from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.engine import Engine
 from forge.plan.interfaces.progress import Cancel, Progress
+from praxis_frozen import Frozen
 
 BOOT_S: Final = 180.0
 """How long after its start a node counts as booting. Three nodes on two busy cores need about 90 s."""

@@ -8,7 +8,6 @@ from functools import partial
 from pathlib import Path
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.host import command
 from forge.host.clusters import readiness
 from forge.host.clusters.kind import dns_probe, kind_cli, nodes
@@ -21,6 +20,7 @@ from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource
 from forge.plan.values import Owner
+from praxis_frozen import Frozen
 
 
 class KindRun(Frozen):

@@ -10,13 +10,13 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import field, replace
 
-from forge.frozen import Frozen
 from forge.host.clusters.kind import owner_mount
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.engine import Engine, EngineError, containers, labels
 from forge.host.engine.models import ContainerInfo
 from forge.plan.values import Owner
 from forge.threads import all_at_once
+from praxis_frozen import Frozen
 
 CLUSTER = "io.x-k8s.kind.cluster"
 ROLE = "io.x-k8s.kind.role"

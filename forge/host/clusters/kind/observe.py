@@ -7,7 +7,6 @@ are on the environment's network.
 
 from collections.abc import Callable, Mapping, Sequence
 
-from forge.frozen import Frozen
 from forge.host.clusters import owner_marker
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.host.clusters.kind import faulted_nodes, nodes
@@ -16,6 +15,7 @@ from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube import kubeconfig
 from forge.plan.details import Detail, Mark, detail_of, reported
 from forge.plan.values import Observed, Owner, Phase
+from praxis_frozen import Frozen
 
 _MARKER_TIMEOUT_S = 10.0  # a busy API server must not look stopped; a stopped one refuses at once
 

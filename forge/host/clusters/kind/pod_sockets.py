@@ -8,7 +8,6 @@ import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final
 
-from forge.frozen import Frozen
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.shell import Shell
 from forge.host.links.keepalives import send_keepalives
@@ -17,6 +16,7 @@ from forge.plan.faults.pod_traffic import PodPlace
 from forge.plan.network import sockets
 from forge.plan.network.sockets import TcpSocket
 from forge.threads import parallel_map
+from praxis_frozen import Frozen
 
 _WORKERS: Final = 8
 _NEXT: Final = "--- next"

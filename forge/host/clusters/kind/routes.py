@@ -13,11 +13,11 @@ from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address, IPv4Network
 
 from forge.errors import OperationFailed
-from forge.frozen import Frozen
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.nodes import Node
 from forge.host.engine import Engine
 from forge.plan.resources import RoutesResource
+from praxis_frozen import Frozen
 
 _PROTOCOL = "70"
 """The routing protocol number that marks Forge's routes. No routing daemon uses this number."""

@@ -3,20 +3,19 @@
 Sites agree on a period's name without agreeing on the time, so each period is a counter of its own.
 """
 
-from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from functools import lru_cache
 from typing import Final
 
 from grid.crd.network_policies import BudgetPeriod
+from praxis_frozen import Frozen
 
 DAY_S: Final = 86_400
 # A gateway's report or a peer's gossip can show spend this much older than itself.
 LAG_S: Final = 15.0
 
 
-@dataclass(frozen=True, slots=True)
-class Period:
+class Period(Frozen):
     """One budget period (a UTC day, week or month), from `start` up to `end` in Unix seconds."""
 
     name: str

@@ -6,17 +6,16 @@ that certainly came later, so the result stays a lower bound.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from grid.mesh.spend_codec import ALL_TIME, Amounts, Receipt, SpendGossip, Stamp
 from grid.reconcile.decide.budgets.history import SpendHistory
 from grid.reconcile.decide.budgets.periods import LAG_S
 from grid.reconcile.decide.budgets.slots import SlotTable
 from grid.reconcile.decide.budgets.sources import SourceTable
+from praxis_frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class Answers:
+class Answers(Frozen):
     """The copies of this site's earlier spend that its peers have sent back."""
 
     receipts: list[Receipt]

@@ -1,7 +1,7 @@
 """Build a GridNetwork's status and Events."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from grid.contract.instants import write_instant
@@ -23,6 +23,7 @@ from grid.reconcile.decide.overlays import OverlayResult
 from grid.reconcile.decide.sites import SiteState
 from grid.reconcile.decide.spend import MICRO_PER_USD, NetworkSpend, budget_statuses
 from grid.reconcile.decide.statuses.reporting import carry_over, event, join_names
+from praxis_frozen import Frozen
 
 _MESH_TYPES = frozenset({"MeshRunning", "SiteNameUnique", "StateFetchable"})
 _ALONE = (
@@ -34,8 +35,7 @@ _NO_TCP = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class NetworkSummary:
+class NetworkSummary(Frozen):
     """The inputs to a GridNetwork's status, apart from its overlays.
 
     site_states: the states of the network's provider sites.

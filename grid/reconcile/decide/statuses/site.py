@@ -1,7 +1,6 @@
 """Build a GridSite's status and Events."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from grid.contract.instants import write_instant
@@ -18,6 +17,7 @@ from grid.reconcile.decide.statuses.site_faults import site_faults
 from grid.reconcile.decide.statuses.site_providers import ListedProvider, provider_entries, providers_by_site
 from grid.reconcile.observed_state import ObservedState
 from grid.seal.expiry import CA, SITE, Expiry
+from praxis_frozen import Frozen
 
 _PROBE_TIME_REFRESH_S = 600
 _CURRENT = "CertificatesCurrent"
@@ -27,8 +27,7 @@ _EXPIRES = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class SiteGossip:
+class SiteGossip(Frozen):
     """The inputs to a GridSite's status other than its phase, which come mostly from gossip.
 
     Attributes:

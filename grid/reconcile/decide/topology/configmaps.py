@@ -20,13 +20,13 @@ from grid.reconcile.decide.topology.peers import trusted_peers
 from grid.reconcile.decide.topology.routes import provider_routes
 from grid.reconcile.decide.topology.workload_config import CONFIG_KEY, workload_config
 from grid.reconcile.observed_state import ObservedState
+from praxis_frozen import Frozen
 
 _OBJECT_NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
 _PROBLEMS_SHOWN = 5
 
 
-@dataclass(frozen=True, slots=True)
-class TopologyTarget:
+class TopologyTarget(Frozen):
     """A gateway and the (namespace, name) of its topology ConfigMap."""
 
     network: str

@@ -1,12 +1,13 @@
-"""The base class of Forge's immutable records.
+"""The base class of immutable records.
 
-`@dataclass(frozen=True)` compiles six methods when its module is imported, in about a millisecond. Forge has
+`@dataclass(frozen=True)` compiles six methods when its module is imported, in about a millisecond. There are
 hundreds of records, and a command uses few of them. A `Frozen` class compiles its methods on first use.
+Modules that mypyc compiles keep `@dataclass`, for which it generates faster code.
 """
 
 import annotationlib
-from dataclasses import FrozenInstanceError, dataclass, field
-from typing import TYPE_CHECKING, Any, dataclass_transform
+from dataclasses import Field, FrozenInstanceError, dataclass, field
+from typing import TYPE_CHECKING, Any, ClassVar, dataclass_transform
 
 _CONSTRUCTION = ("__init__", "__replace__", "__match_args__", "__dataclass_fields__", "__dataclass_params__")
 _COMPARISON = ("__eq__", "__hash__")
@@ -42,6 +43,7 @@ def _as_dataclass(record: type, group: tuple[str, ...]) -> type:
     body = {
         name: value for name, value in attributes.items() if name in annotations or name == "__post_init__"
     }
+    body |= attributes["_field_options"]
     body |= {"__annotations__": annotations, "__module__": record.__module__, "__doc__": record.__name__}
     return dataclass(
         type(record.__name__, (), body),
@@ -56,10 +58,17 @@ def _as_dataclass(record: type, group: tuple[str, ...]) -> type:
 class Frozen:
     """A frozen dataclass. `replace`, `fields`, `asdict` and the options of `field` work as usual."""
 
+    _field_options: ClassVar[dict[str, Field[Any]]]
+
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         if Frozen not in cls.__bases__:
             raise TypeError(f"{cls.__name__} would inherit the compiled methods of its base")
+        # Like `dataclass`, leave no `field()` on the class: msgspec would take it for the field's value.
+        options = {name: value for name, value in vars(cls).items() if isinstance(value, Field)}
+        for name in options:
+            delattr(cls, name)
+        cls._field_options = options
 
     if not TYPE_CHECKING:
         __init__ = _CompiledOnUse(_CONSTRUCTION)

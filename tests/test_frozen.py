@@ -8,10 +8,12 @@ from dataclasses import FrozenInstanceError, dataclass, field
 from pathlib import Path
 from typing import ClassVar
 
+import msgspec
+import pydantic
 import pytest
 
 import forge
-from forge.frozen import Frozen
+from praxis_frozen import Frozen
 
 
 class Lazy(Frozen):
@@ -45,6 +47,8 @@ OPERATIONS = {
     "replace": lambda kind: dataclasses.astuple(dataclasses.replace(kind("a"), size=3)),
     "copy.replace": lambda kind: dataclasses.astuple(copy.replace(kind("a"), size=3)),
     "pickle": lambda kind: dataclasses.astuple(pickle.loads(pickle.dumps(kind("a", 2)))),
+    "msgspec": lambda kind: dataclasses.astuple(msgspec.json.decode('{"name": "a"}', type=kind)),
+    "pydantic": lambda kind: dataclasses.astuple(pydantic.TypeAdapter(kind).validate_python({"name": "a"})),
     "match": lambda kind: kind.__match_args__,
 }
 
@@ -67,14 +71,14 @@ def test_a_record_cannot_be_extended():
 
 
 @pytest.mark.slow
-def test_every_record_of_forge_compiles():
+def test_every_record_compiles():
     """A wrong definition, such as a required field after a default, fails only on first use."""
-    root = Path(forge.__file__).parent
-    for path in root.rglob("*.py"):
-        if "(Frozen):" in path.read_text("utf-8"):
-            importlib.import_module(
-                ".".join(path.relative_to(root.parent).with_suffix("").parts).removesuffix(".__init__")
-            )
+    root = Path(forge.__file__).parent.parent
+    for package in ("forge", "grid", "edge"):
+        for path in (root / package).rglob("*.py"):
+            if "(Frozen):" in path.read_text("utf-8"):
+                name = ".".join(path.relative_to(root).with_suffix("").parts)
+                importlib.import_module(name.removesuffix(".__init__"))
     records = Frozen.__subclasses__()
-    assert len(records) > 400
+    assert len(records) > 650
     assert all(dataclasses.is_dataclass(record) for record in records)
