@@ -58,7 +58,8 @@ def _as_dataclass(record: type, group: tuple[str, ...]) -> type:
 class Frozen:
     """A frozen dataclass. `replace`, `fields`, `asdict` and the options of `field` work as usual."""
 
-    _field_options: ClassVar[dict[str, Field[Any]]]
+    if TYPE_CHECKING:  # or `get_type_hints` would list it among a record's fields
+        _field_options: ClassVar[dict[str, Field[Any]]]
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()

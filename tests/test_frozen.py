@@ -6,7 +6,7 @@ import importlib
 import pickle
 from dataclasses import FrozenInstanceError, dataclass, field
 from pathlib import Path
-from typing import ClassVar
+from typing import ClassVar, get_type_hints
 
 import msgspec
 import pydantic
@@ -49,6 +49,7 @@ OPERATIONS = {
     "pickle": lambda kind: dataclasses.astuple(pickle.loads(pickle.dumps(kind("a", 2)))),
     "msgspec": lambda kind: dataclasses.astuple(msgspec.json.decode('{"name": "a"}', type=kind)),
     "pydantic": lambda kind: dataclasses.astuple(pydantic.TypeAdapter(kind).validate_python({"name": "a"})),
+    "get_type_hints": get_type_hints,
     "match": lambda kind: kind.__match_args__,
 }
 
