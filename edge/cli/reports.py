@@ -1,13 +1,16 @@
 """The output of `praxis-edge usage` and `praxis-edge key list`."""
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import batched, groupby
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import fields
+from itertools import batched
+from operator import attrgetter
 from pathlib import Path
+from typing import NamedTuple
 
 from pydantic import TypeAdapter, ValidationError
 
-from edge.cli.table import BATCH_ROWS, Table
+from edge.cli.table import BATCH_ROWS, Columns, Table, as_columns, as_rows
 from edge.config import document
 from edge.config.expand import FilePath, LoadContext
 from edge.config.load import load_partial, read_text
@@ -36,6 +39,19 @@ _USAGE_COLUMNS = {
 _TENANT_COLUMNS = {"tenant": "TENANT", "estimated_usd": "ESTIMATED USD", "usd": "USD"}
 _UPSTREAM_COLUMNS = {"model": "MODEL", "upstream": "UPSTREAM", "usd": "USD"}
 _KEY_COLUMNS = {"tenant": "TENANT", "id": "KEY", "expires": "EXPIRES", "models": "MODELS"}
+_AMOUNTS = [attrgetter(each.name) for each in fields(Amounts)]
+_NOTHING = Amounts()
+
+
+class _Row(NamedTuple):
+    """A row of the usage report. `paid` is the part of `whole` that paid upstreams answered."""
+
+    day: str
+    tenant: str
+    key: str
+    model: str
+    whole: Amounts
+    paid: Amounts
 
 
 def configured_usage_file(config: Path, environ: Mapping[str, str]) -> Path:
@@ -83,30 +99,42 @@ def usage_report(
     There is one row for each tenant, key and model, and with *daily* for each day. The paid and estimated
     amounts are parts of a row's totals. Only one of the *pages* is held at a time.
     """
-    all_whole, all_paid = Amounts(), Amounts()
+    total = _Row("", "TOTAL", "", "", Amounts(), Amounts())
 
-    def rows() -> Iterator[dict[str, object]]:
+    def batches() -> Iterator[Columns]:
         for page in pages:
-            by_names = groupby(page.items(), lambda row: (row[0].day if daily else "", *row[0][1:4]))
-            for (day, *names), group in by_names:
-                parts = {account.is_paid: amounts for account, amounts in group}
-                whole, paid = _sum(parts.values()), parts.get(True) or Amounts()
-                all_whole.add(whole)
-                all_paid.add(paid)
-                yield _dated(day, _usage_row(names, whole, paid))
+            for rows in batched(_rows(page, daily=daily), BATCH_ROWS, strict=False):
+                total.whole.add(_sum([row.whole for row in rows]))
+                total.paid.add(_sum([row.paid for row in rows if row.paid is not _NOTHING]))
+                yield _usage_columns(rows, daily=daily)
 
     if as_json:
         start = '{"usage": ['
-        for number, batch in enumerate(batched(rows(), BATCH_ROWS, strict=False)):
-            yield (", " if number else start) + json.dumps(batch)[1:-1]
+        for number, batch in enumerate(batches()):
+            yield (", " if number else start) + json.dumps(as_rows(batch))[1:-1]
             start = ""
         yield start + ("]}\n" if bill is None else f'], "bill": {json.dumps(_bill_json(bill))}}}\n')
     else:
         yield from _table_with_total(
-            _USAGE_COLUMNS, rows(), lambda: _usage_row(("TOTAL", "", ""), all_whole, all_paid), daily=daily
+            _USAGE_COLUMNS, batches(), lambda: _usage_columns([total], daily=daily), daily=daily
         )
         if bill is not None:
             yield from _bill_text(bill, daily=daily)
+
+
+def _rows(page: Page, *, daily: bool) -> list[_Row]:
+    """Return the rows of a *page*, in each of which the paid and the unpaid part are added up."""
+    rows: list[_Row] = []
+    previous = None
+    for (day, tenant, key, model, is_paid), amounts in page.items():
+        names = (day if daily else "", tenant, key, model)
+        if names == previous:
+            other = rows.pop()
+            rows.append(_Row(*names, _sum([other.whole, amounts]), amounts if is_paid else other.paid))
+        else:
+            rows.append(_Row(*names, amounts, amounts if is_paid else _NOTHING))
+        previous = names
+    return rows
 
 
 def _bill_json(bill: Bill) -> dict[str, object]:
@@ -126,11 +154,15 @@ def _bill_text(bill: Bill, *, daily: bool) -> Iterator[str]:
     if not bill.is_current:
         covers += "It is as of this file's last exchange with the store.\n"
     yield f"\n{covers}\n"
-    total = _tenant_row("TOTAL", _sum(bill.tenants.values()))
-    yield from _table_with_total(_TENANT_COLUMNS, _tenant_rows(bill), lambda: total, daily=daily)
+    total = as_columns([_tenant_row("TOTAL", _sum(bill.tenants.values()))])
+    yield from _table_with_total(
+        _TENANT_COLUMNS, [as_columns(_tenant_rows(bill))], lambda: total, daily=daily
+    )
     yield "\n"
-    total = {"model": "TOTAL", "upstream": None, "usd": sum(bill.upstreams.values(), 0.0)}
-    yield from _table_with_total(_UPSTREAM_COLUMNS, _upstream_rows(bill), lambda: total, daily=daily)
+    total = {"model": ["TOTAL"], "usd": [sum(bill.upstreams.values(), 0.0)]}
+    yield from _table_with_total(
+        _UPSTREAM_COLUMNS, [as_columns(_upstream_rows(bill))], lambda: total, daily=daily
+    )
 
 
 def _tenant_rows(bill: Bill) -> list[dict[str, object]]:
@@ -164,27 +196,24 @@ def _dated(day: str, row: dict[str, object]) -> dict[str, object]:
 
 
 def _table_with_total(
-    titles: Mapping[str, str],
-    rows: Iterable[dict[str, object]],
-    total: Callable[[], dict[str, object]],
-    *,
-    daily: bool,
+    titles: Mapping[str, str], batches: Iterable[Columns], total: Callable[[], Columns], *, daily: bool
 ) -> Iterator[str]:
-    """Lay out *rows*, and below them the *total*, which is asked for after the last row."""
+    """Lay out the *batches* of rows, and below them the *total*, which is asked for after the last row."""
     columns = {"day": "DAY", **titles} if daily else dict(titles)
     table = Table(columns | {"unpriced_requests": "UNPRICED REQUESTS"})
     has_unpriced = False
 
-    def marked(some: Iterable[dict[str, object]]) -> Iterator[dict[str, object]]:
+    def add(rows: Columns) -> None:
         nonlocal has_unpriced
-        for row in some:
-            if row.get("unpriced_requests"):
-                has_unpriced = True
-                row["usd"] = row["usd"] or "unpriced"
-            yield row
+        if any(counts := rows.get("unpriced_requests", ())):
+            has_unpriced = True
+            costs = zip(rows["usd"], counts, strict=True)
+            rows["usd"] = ["unpriced" if count and not usd else usd for usd, count in costs]
+        table.add(rows)
 
-    table.add(marked(rows))
-    table.add(marked([total() | {"day": "TOTAL", next(iter(titles)): None} if daily else total()]))
+    for batch in batches:
+        add(batch)
+    add(total() | {"day": ["TOTAL"], next(iter(titles)): [None]} if daily else total())
     return table.text(len(columns) + has_unpriced)
 
 
@@ -207,37 +236,35 @@ def key_report(
     if as_json:
         return json.dumps({"keys": rows}) + "\n"
     table = Table(columns)
-    table.add(rows)
+    table.add(as_columns(rows))
     return "".join(table.text(len(columns)))
 
 
-def _usage_row(names: Sequence[str], whole: Amounts, paid: Amounts) -> dict[str, object]:
-    tenant, key, model = names
-    return {
-        "tenant": tenant or None,
-        "key": key or None,
-        "model": model or None,
-        "requests": whole.requests,
-        "input_tokens": whole.input_tokens,
-        "output_tokens": whole.output_tokens,
-        "cache_read_tokens": whole.cache_read_tokens,
-        "cache_write_tokens": whole.cache_write_tokens,
-        "estimated_tokens": whole.estimated_tokens,
-        "paid_input_tokens": paid.input_tokens,
-        "paid_output_tokens": paid.output_tokens,
-        "estimated_usd": _rounded(whole.estimated_usd),
-        "unpriced_requests": whole.unpriced_requests,
-        "usd": _rounded(whole.usd),
+def _usage_columns(rows: Sequence[_Row], *, daily: bool) -> Columns:
+    days, tenants, keys, models, whole, paid = zip(*rows, strict=True)
+    columns: Columns = {"day": list(days)} if daily else {}
+    return columns | {
+        "tenant": [name or None for name in tenants],
+        "key": [name or None for name in keys],
+        "model": [name or None for name in models],
+        "requests": [each.requests for each in whole],
+        "input_tokens": [each.input_tokens for each in whole],
+        "output_tokens": [each.output_tokens for each in whole],
+        "cache_read_tokens": [each.cache_read_tokens for each in whole],
+        "cache_write_tokens": [each.cache_write_tokens for each in whole],
+        "estimated_tokens": [each.estimated_tokens for each in whole],
+        "paid_input_tokens": [each.input_tokens for each in paid],
+        "paid_output_tokens": [each.output_tokens for each in paid],
+        "estimated_usd": [_rounded(each.estimated_usd) for each in whole],
+        "unpriced_requests": [each.unpriced_requests for each in whole],
+        "usd": [_rounded(each.usd) for each in whole],
     }
 
 
-def _sum(rows: Iterable[Amounts]) -> Amounts:
-    total = Amounts()
-    for row in rows:
-        total.add(row)
-    return total
+def _sum(rows: Collection[Amounts]) -> Amounts:
+    return Amounts(*(sum(map(value_of, rows)) for value_of in _AMOUNTS))
 
 
 def _rounded(usd: float) -> float:
     """Round USD for a report. A corrected sum can be a rounding error below 0, which must not show as -0."""
-    return round(usd, 6) + 0.0
+    return round(usd, 6) + 0.0 if usd else 0.0

@@ -77,7 +77,7 @@ def _pages(database: sqlite3.Connection, since: str, until: str, *, daily: bool)
         database.execute("BEGIN")  # so that a page's queries see the same requests
         page = totals_in(database, *days, daily=daily)
         database.execute("COMMIT")
-        has_other_spellings = any(row.tenant != limited_name(row.tenant) for row in page)
+        has_other_spellings = any(name != limited_name(name) for name in {row.tenant for row in page})
         yield sum_totals([page], daily=daily) if has_other_spellings else page
 
 
