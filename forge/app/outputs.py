@@ -9,11 +9,13 @@ from forge.app.migration import with_current_hashes
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
+from forge.app.runtime_choice import choose_runtime
 from forge.app.secrets import all_secrets
 from forge.errors import UsageError
 from forge.plan.captures import records_with_moves
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.values import Key, Observed, Phase
+from forge.plan.resources.clusters import ClusterResource
+from forge.plan.values import Desired, Key, Observed, Phase
 from forge.spec.redaction.names import may_name_secret
 from forge.state.model import State
 from praxis_frozen import Frozen
@@ -31,13 +33,22 @@ def outputs(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = 
     """Observe the lab and return its values by name. Raises UsageError FG0401 if it is not up."""
     state = lab.state()
     factories = request.factories(lab, state.owner)
-    desired, host = load_desired_state(lab, state, factories, note)
-    adapters = factories.adapters(state.runtime)
-    state = with_current_hashes(state, desired.resources, adapters.files)
-    live = ObservedState(
-        host, adapters, state.owner, now(), state.resources, key=state.key, faults=state.faults
-    )
-    observed = observe_lab(live, desired.resources, desired.clusters)
+    wanted: Mapping[Key, Desired] = {}
+    clusters: Mapping[Key, ClusterResource] = {}
+    if state.captures:
+        desired, _ = load_desired_state(lab, state, factories, note)
+        runtime, wanted, clusters = desired.runtime, desired.resources, desired.clusters
+        state = with_current_hashes(state, wanted, factories.adapters(runtime).files)
+        records = state.resources
+    else:  # only captures need forge.yaml and the steps' objects, which take half of this command's time
+        lab.reject_attachment("print outputs")
+        if not state.resources:
+            return []
+        runtime = choose_runtime(lab, None, state, note)
+        records = {key: record for key, record in state.resources.items() if key.cluster is None}
+    host, adapters = factories.host(runtime), factories.adapters(runtime)
+    live = ObservedState(host, adapters, state.owner, now(), records, key=state.key, faults=state.faults)
+    observed = observe_lab(live, wanted, clusters)
     for record in records_with_moves(observed, state.resources):
         state = state.with_record(record)
     found = [*_captures(lab, state), *_addresses(adapters, state, observed)]

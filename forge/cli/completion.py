@@ -27,17 +27,19 @@ def completion(
     )
 
 
-def names_of(*kinds: str) -> Callable[[typer.Context], list[str]]:
+def names_of(*kinds: str, only_created: bool = False) -> Callable[[typer.Context], list[str]]:
     """Return a shell completion callback that lists the lab's names of these kinds, such as `service`.
 
-    After a ForgeError, as when there is no lab, the callback lists nothing.
+    *only_created* is for a command that acts on what already exists. After a ForgeError, as when there is no
+    lab, the callback lists nothing.
     """
 
     def complete(context: typer.Context) -> list[str]:
         from forge.app.names import known_names
 
         try:
-            names = known_names(find_lab(read_flags(context)), context.params.get("cluster"))
+            lab = find_lab(read_flags(context))
+            names = known_names(lab, context.params.get("cluster"), only_created=only_created)
         except ForgeError:
             return []
         return sorted({name for kind, name in names if kind in kinds})

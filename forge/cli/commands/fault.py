@@ -57,16 +57,24 @@ Targets = Annotated[
     Argument(
         metavar="NAME",
         help="A service, a cluster, or a workload, pod or node as CLUSTER[/NAMESPACE]/KIND/NAME.",
-        autocompletion=names_of("service", "cluster"),
+        autocompletion=names_of("service", "cluster", only_created=True),
     ),
 ]
 Ends = Annotated[
     list[str],
-    Argument(metavar="NAME", help="Clusters or services.", autocompletion=names_of("service", "cluster")),
+    Argument(
+        metavar="NAME",
+        help="Clusters or services.",
+        autocompletion=names_of("service", "cluster", only_created=True),
+    ),
 ]
 Services = Annotated[
     list[str],
-    Argument(metavar="SERVICE", help="Services with a named volume.", autocompletion=names_of("service")),
+    Argument(
+        metavar="SERVICE",
+        help="Services with a named volume.",
+        autocompletion=names_of("service", only_created=True),
+    ),
 ]
 Peers = Annotated[
     list[str] | None,
@@ -74,7 +82,7 @@ Peers = Annotated[
         "--peer",
         metavar="NAME",
         help="The other side, or `host` for this machine; repeatable. Defaults to all others in the lab.",
-        autocompletion=names_of("service", "cluster"),
+        autocompletion=names_of("service", "cluster", only_created=True),
     ),
 ]
 Way = Annotated[
@@ -424,7 +432,7 @@ def restore(
         Argument(
             metavar="NAME",
             help="Faults to end, or targets whose faults all end.",
-            autocompletion=names_of("fault"),
+            autocompletion=names_of("fault", only_created=True),
         ),
     ] = None,
     everything: Annotated[bool, Option("--all", help="End every active fault.")] = False,

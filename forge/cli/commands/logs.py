@@ -27,7 +27,7 @@ def logs(
             metavar="NAME",
             help="Services, clusters, namespaces, workloads or pods, such as web, east/web or 'api-*'. "
             "Default: all but the pods of Kubernetes itself.",
-            autocompletion=names_of("service", "cluster"),
+            autocompletion=names_of("service", "cluster", only_created=True),
         ),
     ] = None,
     follow: Annotated[

@@ -40,6 +40,10 @@ _FLAGS_FIRST = {"allow_interspersed_args": False}
 Service = Annotated[
     str, Argument(metavar="SERVICE", help="Service name.", autocompletion=names_of("service"))
 ]
+CreatedService = Annotated[
+    str,
+    Argument(metavar="SERVICE", help="Service name.", autocompletion=names_of("service", only_created=True)),
+]
 OptionalCommand = Annotated[
     list[str] | None, Argument(metavar="COMMAND", help="The command and its arguments.")
 ]
@@ -189,7 +193,7 @@ def run(
 def exec_(
     flags: GlobalFlags,
     *,
-    name: Service,
+    name: CreatedService,
     argv: Annotated[list[str], Argument(metavar="COMMAND", help="The command and its arguments.")],
     no_tty: NoTty = False,
     variables: Variables = None,

@@ -29,6 +29,10 @@ app = typer.Typer(help="List, start and stop services, read logs and run command
 ServiceNames = Annotated[
     list[str], Argument(metavar="NAME", help="Service names.", autocompletion=names_of("service"))
 ]
+_created_services = names_of("service", only_created=True)
+CreatedNames = Annotated[
+    list[str], Argument(metavar="NAME", help="Service names.", autocompletion=_created_services)
+]
 Services = Annotated[
     list[str] | None,
     Argument(metavar="SERVICE", help="Only these services.", autocompletion=names_of("service")),
@@ -71,7 +75,7 @@ def start_services(flags: GlobalFlags, names: Sequence[str], parallel: int, time
 @app.command()
 @global_flags(*LAB, "output", "lock_timeout")
 def restart(
-    flags: GlobalFlags, *, names: ServiceNames, parallel: Parallel = PARALLEL, timeout: Timeout = TIMEOUT_S
+    flags: GlobalFlags, *, names: CreatedNames, parallel: Parallel = PARALLEL, timeout: Timeout = TIMEOUT_S
 ) -> None:
     """Restart services, leaving their dependencies running.
 
@@ -95,7 +99,7 @@ def restart(
 def stop(
     flags: GlobalFlags,
     *,
-    names: ServiceNames,
+    names: CreatedNames,
     grace: Annotated[
         float | None, seconds_option("Time until SIGKILL. Default: its stopGracePeriod, or 10s.", least=0)
     ] = None,
@@ -118,7 +122,7 @@ def logs(
     *,
     names: Annotated[
         list[str] | None,
-        Argument(metavar="NAME", help="Services. Default: all.", autocompletion=names_of("service")),
+        Argument(metavar="NAME", help="Services. Default: all.", autocompletion=_created_services),
     ] = None,
     follow: Annotated[bool, Option("-f", "--follow", help="Stream new lines, across restarts.")] = False,
     tail: Annotated[int | None, tail_option("Show the last N lines of each service, or `all`.")] = None,
@@ -149,7 +153,7 @@ def logs(
 def port(
     flags: GlobalFlags,
     *,
-    name: Annotated[str, Argument(metavar="NAME", help="Service name.", autocompletion=names_of("service"))],
+    name: Annotated[str, Argument(metavar="NAME", help="Service name.", autocompletion=_created_services)],
     target: Annotated[
         str | None, Argument(metavar="PORT", help="Container port, such as 80 or 53/udp. Default: all.")
     ] = None,

@@ -64,6 +64,15 @@ def test_candidates(complete, line, expected) -> None:
     assert complete(line) == expected.split()
 
 
+def test_a_new_service_is_offered_only_to_the_commands_that_create_it(complete, tmp_path) -> None:
+    lab = FakeLab(tmp_path)
+    lab.write(file("name: api"))
+    lab.up()
+    lab.write(file("name: api", "name: new"))
+    assert complete("service start ") == complete("up ") == ["api", "new"]
+    assert complete("logs ") == complete("fault kill ") == ["api"]
+
+
 def test_names_come_from_the_state_when_the_file_is_broken(complete, tmp_path) -> None:
     lab = FakeLab(tmp_path)
     lab.write(file("name: api"))
