@@ -1,10 +1,19 @@
 """Start a short command sooner, by importing only the modules that it uses."""
 
 import gc
+import os
 import sys
 
 _LAZY_IMPORTERS = frozenset({"forge", "grid", "edge", "kubernetes", *sys.stdlib_module_names})
 """The packages whose `import` statements become lazy. All others are eager, even with `lazy`."""
+
+
+def skip_pydantic_plugins() -> None:
+    """Keep pydantic from searching every installed package for plugins, none of which needs our settings.
+
+    Forge must not call this, because the user's programs inherit its environment.
+    """
+    os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
 
 
 def collect_garbage_rarely() -> None:

@@ -13,9 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Lock
 
-from watchfiles import awatch
-
-from edge.cancellation import TaskCancelled
+from edge.folder_watch import watch_folders
 from edge.routing.overlay_store import OverlayStore, OverlayView, ReloadOutcome
 from edge.telemetry.metrics import EdgeMetrics
 from grid.contract.overlay import Overlay
@@ -220,7 +218,7 @@ async def _watch(folder: Path, signal: _ChangeSignal, step_ms: int) -> None:
             await _watch_one(folder, signal, step_ms)
         except FileNotFoundError:
             pass  # the directory may appear later
-        except (OSError, RuntimeError, ExceptionGroup) as error:  # watchfiles raises any of these
+        except (OSError, RuntimeError) as error:
             log.warning("cannot watch the overlay, polling", extra={"reason": type(error).__name__})
         signal.event.set()
         await asyncio.sleep(_POLL_S)
@@ -229,19 +227,10 @@ async def _watch(folder: Path, signal: _ChangeSignal, step_ms: int) -> None:
 async def _watch_one(folder: Path, signal: _ChangeSignal, step_ms: int) -> None:
     """Watch *folder* until it is replaced. Raises OSError or RuntimeError."""
     watched = _inode(folder)
-    changes = awatch(
-        folder,
-        recursive=False,
-        step=step_ms,
-        debounce=10 * step_ms,
-        rust_timeout=int(_POLL_S * 1000),
-        yield_on_timeout=True,
-        stop_event=TaskCancelled(),
-        watch_filter=None,  # an event that is filtered out would postpone the timeout
-    )
+    changes = watch_folders(folder, step=step_ms, debounce=10 * step_ms, rust_timeout=int(_POLL_S * 1000))
     async with aclosing(changes):
-        async for change in changes:
-            signal.changes += bool(change)
+        async for has_changed in changes:
+            signal.changes += has_changed
             signal.event.set()
             if _inode(folder) != watched:
                 return

@@ -107,7 +107,6 @@ def _serve(
             "not compiled: a request costs twice the CPU", extra={"reason": why, "note": HOW_TO_COMPILE}
         )
     # Objects loaded so far live until exit, so exclude them from garbage collection and collect rarely.
-    gc.collect()
     gc.freeze()
     # Make the overlay parsing thread release the GIL sooner than Python's default 5 ms. An interval ten times
     # longer adds 0.5 ms to tail latency.

@@ -125,7 +125,7 @@ class FilterEntry(StrictModel):
     failure_mode: `open` passes a request on if the filter raises an error. Security filters must be `closed`.
     """
 
-    model_config = ConfigDict(extra="allow", frozen=True, strict=True)
+    model_config = ConfigDict(extra="allow")
 
     filter: str
     name: Annotated[str, Field(pattern=r"^[A-Za-z0-9_-]{1,64}$")] | None = None

@@ -7,7 +7,8 @@ from pydantic import BaseModel, ConfigDict, ValidationInfo, model_validator
 
 
 class StrictModel(BaseModel):
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+    # A configuration uses few of the models, so each builds its validator on first use.
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True, defer_build=True)
 
 
 def rule[M: BaseModel](check: Callable[[M], None]) -> Any:

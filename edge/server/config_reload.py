@@ -14,11 +14,9 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from watchfiles import awatch
-
-from edge.cancellation import TaskCancelled
 from edge.config.problems import ConfigRejected
 from edge.filters.secret_reader import FilterConfigError
+from edge.folder_watch import watch_folders
 from edge.server.key_revocation import removed_keys
 from edge.server.runtime_config import RuntimeConfig, digest
 from edge.server.tenant_suspension import suspend, tenants_to_suspend
@@ -245,7 +243,7 @@ class ConfigReloader:
                 continue
             try:
                 await self._watch_folders(folders, polls=polls)
-            except (OSError, RuntimeError, ExceptionGroup) as error:  # watchfiles raises any of these
+            except (OSError, RuntimeError) as error:
                 if polls:
                     await self._poll_once()
                 else:
@@ -263,18 +261,14 @@ class ConfigReloader:
 
         Returns when a different set of directories needs watching. Raises OSError or RuntimeError.
         """
-        changes = awatch(
+        changes = watch_folders(
             *folders,
-            recursive=False,
             step=_DEBOUNCE_MS,
             force_polling=polls,
             poll_delay_ms=_POLL_MS // 10,
             rust_timeout=_POLL_MS,
-            yield_on_timeout=True,
-            stop_event=TaskCancelled(),
-            watch_filter=None,  # an event that is filtered out would postpone the timeout
         )
-        async with aclosing(changes):  # or a cancellation leaves the inotify handle to the garbage collector
+        async with aclosing(changes):
             async for _ in changes:
                 await self._warn_of_deleted_files()
                 if await self._differs():

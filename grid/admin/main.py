@@ -4,13 +4,14 @@ import sys
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from praxis_startup import collect_garbage_rarely, import_lazily
+from praxis_startup import collect_garbage_rarely, import_lazily, skip_pydantic_plugins
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
     if argv is None:  # otherwise the process is the caller's
         collect_garbage_rarely()
+        skip_pydantic_plugins()
         import_lazily()
     from grid.admin.command_line import run
 

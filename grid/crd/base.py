@@ -31,7 +31,12 @@ class ResourceModel(BaseModel):
     """
 
     model_config = ConfigDict(
-        frozen=True, extra="ignore", alias_generator=to_camel, populate_by_name=True, ser_json_inf_nan="null"
+        frozen=True,
+        extra="ignore",
+        alias_generator=to_camel,
+        populate_by_name=True,
+        ser_json_inf_nan="null",
+        defer_build=True,  # most models are only validated as a part of another
     )
 
     def model_post_init(self, _: Any) -> None:

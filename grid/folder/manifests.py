@@ -24,14 +24,14 @@ _Name = Annotated[str, Field(pattern=NAME_PATTERN)]
 _Key = Annotated[str, Field(pattern=KEY_PATTERN)]
 
 
-class _Metadata(BaseModel):
+class _Metadata(BaseModel, defer_build=True):
     name: _Name
     namespace: _Name | None = None
     labels: dict[str, str] = {}
     annotations: dict[str, str] = {}
 
 
-class _Manifest(BaseModel):
+class _Manifest(BaseModel, defer_build=True):
     api_version: str = Field(alias="apiVersion")
     kind: str
     metadata: _Metadata

@@ -9,15 +9,17 @@ import sys
 from collections.abc import Sequence
 
 from grid.reconcile.arguments import parser
-from praxis_startup import collect_garbage_rarely, import_lazily
+from praxis_startup import collect_garbage_rarely, import_lazily, skip_pydantic_plugins
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
     args = parser().parse_args(argv)
     is_server = not (args.check or args.command)
-    if argv is None and not is_server:  # with *argv*, the process is the caller's
-        import_lazily()
+    if argv is None:  # otherwise the process is the caller's
+        skip_pydantic_plugins()
+        if not is_server:
+            import_lazily()
     usual_threshold = gc.get_threshold()
     collect_garbage_rarely()
     from grid.reconcile.operator import run

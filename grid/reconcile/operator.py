@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import aiohttp
 import yaml
@@ -28,7 +28,6 @@ from grid.folder.follower import FolderFollower
 from grid.folder.layout import OBJECTS, TLS, FolderError, StateError
 from grid.folder.references import essentials
 from grid.kube.api import KubeApi, KubeError
-from grid.kube.client import connect
 from grid.kube.leader_election import LeaderElector
 from grid.mesh.interface import GossipMesh
 from grid.mesh.manager import MeshManager
@@ -58,6 +57,9 @@ from grid.reconcile.settings import OperatorSettings, SettingsInvalid, folder_en
 from grid.seal.aead import NONCE_BYTES
 from grid.telemetry import admin, log_writer, logs
 from grid.telemetry.binding import may_bind
+
+if TYPE_CHECKING:
+    from grid.kube.client import KubeClient
 
 log = logging.getLogger(__name__)
 
@@ -150,9 +152,16 @@ def _raise_file_limit() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
+async def _connect(context: str, kubeconfig: str) -> KubeClient:
+    """Connect to a cluster. Raises KubeError."""
+    from grid.kube.client import connect  # a site without Kubernetes starts a fifth sooner without its client
+
+    return await connect(context, kubeconfig)
+
+
 async def _run(settings: OperatorSettings, context: str, kubeconfig: str) -> int:
     try:
-        kube = await connect(context, kubeconfig)
+        kube = await _connect(context, kubeconfig)
     except KubeError as error:
         return _fail(error.reason)
     try:
@@ -225,7 +234,6 @@ async def _operate(
         where = f"{settings.admin_host}:{settings.admin_port}"
         return _fail(f"cannot listen on {where}: {os.strerror(error.errno or 0)}")
     # Objects loaded so far live as long as the process, so exclude them from garbage collection.
-    gc.collect()
     gc.freeze()
     log.info("operator started", extra={"site": settings.site, "instance": settings.instance})
     async with asyncio.TaskGroup() as group:
@@ -316,7 +324,7 @@ def _print(text: str) -> int:
 
 async def _leader(context: str, kubeconfig: str, namespace: str) -> str:
     try:
-        kube = await connect(context, kubeconfig)
+        kube = await _connect(context, kubeconfig)
     except KubeError as error:
         raise ExplainError(
             f"cannot find the leader without cluster access or --url: {error.reason}"

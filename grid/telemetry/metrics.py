@@ -10,7 +10,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.metrics_core import Metric
 
@@ -180,8 +180,6 @@ class Metrics:
 
     def __init__(self) -> None:
         self._all: dict[str, Counter | Gauge | Histogram] = {}
-        self._registry = CollectorRegistry(auto_describe=False)
-        self._registry.register(self)
 
     def counter(self, name: str, help_: str, *labels: Label, read: Reading | None = None) -> Counter:
         return self._keep(Counter(name, help_, *labels, read=read))
@@ -199,7 +197,7 @@ class Metrics:
             yield metric.family()
 
     def scrape(self) -> bytes:
-        return generate_latest(self._registry)
+        return generate_latest(self)
 
     def _keep[M: (Counter, Gauge, Histogram)](self, metric: M) -> M:
         if metric.name in self._all:

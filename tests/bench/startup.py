@@ -1,85 +1,142 @@
-"""The CPU time of the gateway's and the grid's commands, and of their servers until ready, beside the last release.
+"""The CPU time of short commands, and of the servers until they are ready, beside the last release.
 
-Both releases read a site's folder that the last release has written. They take turns, and each ratio is the
-median of the rounds' ratios.
+Both releases read the same site folder, usage file and running lab, which the last release has written. They
+take turns, and each ratio is the median of the rounds' ratios.
 """
 
+import itertools
 import os
+import random
+import sqlite3
 import statistics
 import subprocess
 import sys
 import tempfile
+from contextlib import closing, contextmanager
+from datetime import date, timedelta
 from pathlib import Path
 
+import httpx
 import psutil
 
+from edge.money.storage.usage_file import Amounts, UsageKey, add_rows
+from tests.forge.kit.runtime_labs import write_lab
 from tests.kit import release
 from tests.kit.eventually import eventually
 
 ROUNDS = 7
 HOST = "127.247.0.1"
 ADMIN = ("grid.admin.main",)
-OPERATOR = ("grid.reconcile.main", "--dir", "{site}")
-EDGE = ("edge", "-c", "{site}/edge.yaml")
-COMMANDS = {
+OPERATOR = ("grid.reconcile.main", "--dir", "{folder}/east")
+EDGE = ("edge", "-c", "{folder}/east/edge.yaml")
+FORGE = ("forge", "-c", "{folder}/forge.yaml", "--runtime", "embedded")
+COMPLETE = {
+    "_PRAXIS_FORGE_COMPLETE": "complete_bash",
+    "COMP_WORDS": "praxis-forge service restart s",
+    "COMP_CWORD": "3",
+}
+SITE_COMMANDS = {
     "grid-operator --help": (*OPERATOR, "--help"),
     "grid-admin --help": (*ADMIN, "--help"),
     "praxis-edge --help": (*EDGE, "--help"),
     "grid-operator --check": (*OPERATOR, "--check"),
-    "grid-admin status": (*ADMIN, "status", "--dir", "{site}"),
+    "grid-admin status": (*ADMIN, "status", "--dir", "{folder}/east"),
     "praxis-edge -t": (*EDGE, "-t"),
     "praxis-edge key create": (*EDGE, "key", "create", "anna"),
 }
 
 
-def start(tree, words, site):
-    argv = [sys.executable, "-m", *(word.format(site=site) for word in words)]
-    return subprocess.Popen(argv, cwd=tree, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+def start(tree, words, folder, **variables):
+    argv = [sys.executable, "-m", *(word.format(folder=folder) for word in words)]
+    env = {**os.environ, "PYTHONPATH": str(tree), "XDG_STATE_HOME": f"{folder}/xdg", **variables}
+    env.pop("PYTHONDONTWRITEBYTECODE", None)
+    return subprocess.Popen(argv, cwd=folder, env=env, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
-def command_s(tree, words, site):
-    process = start(tree, words, site)
+def command_s(tree, words, folder, **variables):
+    process = start(tree, words, folder, **variables)
     _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
     assert process.returncode == 0 or "status" in words, words  # the site's model server is missing
     return usage.ru_utime + usage.ru_stime
 
 
-def has_started(process):
-    assert process.poll() is None, process.args
-    return any(one.status == psutil.CONN_LISTEN for one in psutil.Process(process.pid).net_connections("tcp"))
+@contextmanager
+def ready(tree, words, folder, port):
+    """Run a server, and yield its CPU time until its `/readyz` first passes."""
 
-
-def until_listening_s(tree, words, site):
-    with start(tree, words, site) as process:
+    def is_ready():
+        assert process.poll() is None, process.args
         try:
-            eventually(lambda: has_started(process))
-            return sum(psutil.Process(process.pid).cpu_times()[:2])
+            return client.get(f"http://{HOST}:{port}/readyz").is_success
+        except httpx.TransportError:
+            return False
+
+    with httpx.Client(trust_env=False) as client, start(tree, words, folder) as process:
+        try:
+            eventually(is_ready)
+            yield sum(psutil.Process(process.pid).cpu_times()[:2])
         finally:
-            process.kill()
+            process.terminate()
 
 
-def compare(title, measure, words, site):
+def until_ready_s(tree, words, folder, port):
+    with ready(tree, words, folder, port) as seconds:
+        return seconds
+
+
+def compare(title, measure, *arguments, **variables):
     trees = release.ROOT, release.source(release.NEWEST)
-    rounds = [[measure(tree, words, site) for tree in trees] for _ in range(ROUNDS + 1)][
-        1:
-    ]  # the first compiles
+    _compiling, *rounds = (
+        [measure(tree, *arguments, **variables) for tree in trees] for _ in range(ROUNDS + 1)
+    )
     seconds = statistics.median(ours for ours, _ in rounds)
     ratio = statistics.median(ours / theirs for ours, theirs in rounds)
-    print(f"{title:28} {seconds:5.2f} s of CPU, {ratio:.2f}x that of {release.NEWEST}", flush=True)
+    print(f"{title:32} {seconds:5.2f} s of CPU, {ratio:.2f}x that of {release.NEWEST}", flush=True)
+
+
+def fill(usage_file):
+    """Add 90,000 rows: 100 tenants use two free models and a paid one on 300 days."""
+    chance = random.Random(0)
+    rows = {}
+    for day, tenant, model in itertools.product(range(300), range(100), range(3)):
+        text = str(date(2026, 1, 1) + timedelta(day))
+        tokens = (chance.randrange(10**6) for _ in range(3))
+        usd = chance.random() if model == 0 else 0.0
+        key = UsageKey(text, f"tenant-{tenant}", f"{tenant:08x}", f"model-{model}", model == 0)
+        rows[key] = Amounts(chance.randrange(1, 500), *tokens, usd=usd)
+    with closing(sqlite3.connect(usage_file)) as database, database:
+        add_rows(database, rows)
+
+
+def site(folder):
+    old = release.source(release.NEWEST)
+    init = (*ADMIN, "init", "east", "--dir", folder, "--host", HOST, "--model", f"m=http://{HOST}:9")
+    command_s(old, init, folder)
+    compare("grid-operator until ready", until_ready_s, OPERATOR, folder, 9900)
+    with ready(old, OPERATOR, folder, 9900):
+        eventually(lambda: any(Path(folder, "east/state").rglob("topology.json")))
+        compare("praxis-edge until ready", until_ready_s, EDGE, folder, 9901)
+        with ready(old, EDGE, folder, 9901):
+            for title, words in SITE_COMMANDS.items():
+                compare(title, command_s, words, folder)
+    fill(Path(folder, "east/usage/edge.usage.db"))
+    compare("usage --daily, 90,000 rows", command_s, (*EDGE, "usage", "--daily"), folder)
+
+
+def lab(folder):
+    old = release.source(release.NEWEST)
+    services = [{"name": f"s{n}", "command": ["sleep", "infinity"]} for n in range(6)]
+    write_lab(Path(folder), services=services)
+    try:
+        command_s(old, (*FORGE, "up"), folder)
+        compare("praxis-forge output", command_s, (*FORGE, "output"), folder)
+        compare("completing a service's name", command_s, ("forge",), folder, **COMPLETE)
+    finally:
+        command_s(old, (*FORGE, "down"), folder)
 
 
 def main():
-    with tempfile.TemporaryDirectory() as folder:
-        site = Path(folder, "east")
-        init = (*ADMIN, "init", "east", "--dir", folder, "--host", HOST, "--model", f"m=http://{HOST}:9")
-        command_s(release.source(release.NEWEST), init, site)
-        compare("grid-operator until it listens", until_listening_s, OPERATOR, site)
-        with start(release.ROOT, OPERATOR, site) as operator:
-            try:
-                eventually(lambda: any((site / "state").rglob("*topology*")))
-                compare("praxis-edge until it listens", until_listening_s, EDGE, site)
-                for title, words in COMMANDS.items():
-                    compare(title, command_s, words, site)
-            finally:
-                operator.terminate()
+    for measure in (site, lab):
+        with tempfile.TemporaryDirectory() as folder:
+            measure(folder)

@@ -92,7 +92,7 @@ class ApiKey(StrictModel):
 class KeyFile(BaseModel):
     """The JSON key file: `{"keys": [{"sha256": "…", "tenant": "…"}]}`."""
 
-    model_config = ConfigDict(extra="forbid")
+    model_config = ConfigDict(extra="forbid", defer_build=True)
     keys: list[ApiKey]
 
 

@@ -2,14 +2,14 @@
 
 import shutil
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from datetime import datetime
 from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
 
-import httpx
 import yaml
 from msgspec import UNSET
 
@@ -190,7 +190,9 @@ def _unready_reasons(address: str) -> list[str] | None:
 
 def _get(address: str, path: str) -> tuple[int, str] | None:
     try:
-        response = httpx.get(f"http://{address}{path}", timeout=_TIMEOUT_S, trust_env=False)
-    except httpx.HTTPError, httpx.InvalidURL, UnicodeError:
+        with closing(HTTPConnection(address, timeout=_TIMEOUT_S)) as connection:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            return response.status, response.read().decode(errors="replace")
+    except OSError, HTTPException, OverflowError, UnicodeError:
         return None
-    return response.status_code, response.text

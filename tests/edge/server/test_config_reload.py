@@ -9,9 +9,8 @@ from typing import Any
 
 import httpx
 import pytest
-from watchfiles import awatch
-from watchfiles.main import FileChange
 
+from edge.folder_watch import watch_folders
 from edge.server import config_reload
 from edge.server.config_reload import watched_folders
 from edge.server.runtime_config import RuntimeConfig
@@ -144,13 +143,13 @@ async def test_polling_is_used_when_watches_are_exhausted(
 ) -> None:
     refused = []
 
-    def stingy(*folders: Path, force_polling: bool, **options: Any) -> AsyncGenerator[set[FileChange]]:
+    def stingy(*folders: Path, force_polling: bool, **options: Any) -> AsyncGenerator[bool]:
         if not force_polling:
             refused.append(folders)
             raise OSError(errno.ENOSPC, "no watches left")
-        return awatch(*folders, force_polling=True, **options)
+        return watch_folders(*folders, force_polling=True, **options)
 
-    monkeypatch.setattr(config_reload, "awatch", stingy)
+    monkeypatch.setattr(config_reload, "watch_folders", stingy)
     monkeypatch.setattr(config_reload, "_POLL_MS", 200)
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         write(tmp_path, PLAIN.format(body="two"))
@@ -234,15 +233,15 @@ async def test_a_watcher_that_is_cancelled_while_it_reads_files_is_closed(
 ) -> None:
     watchers, is_reading = [], asyncio.Event()
 
-    def kept(*folders: Path, **options: Any) -> AsyncGenerator[set[FileChange]]:
-        watchers.append(awatch(*folders, **options))  # so that no finalizer closes it
+    def kept(*folders: Path, **options: Any) -> AsyncGenerator[bool]:
+        watchers.append(watch_folders(*folders, **options))  # so that no finalizer closes it
         return watchers[-1]
 
     async def read_forever(_: config_reload.ConfigReloader) -> None:
         is_reading.set()
         await asyncio.Event().wait()
 
-    monkeypatch.setattr(config_reload, "awatch", kept)
+    monkeypatch.setattr(config_reload, "watch_folders", kept)
     monkeypatch.setattr(config_reload.ConfigReloader, "_differs", read_forever)
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True):
         await soon(lambda: watchers)

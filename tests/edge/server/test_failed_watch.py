@@ -14,8 +14,8 @@ CONFIG = """
 listeners: [{name: main, address: "127.0.0.1:0", filter_chains: [main]}]
 filter_chains: [{name: main, filters: [{filter: static_response, status: %d}]}]
 """
-# watchfiles raises a group when a watch fails after it has started.
-errors = pytest.mark.parametrize("error", [PermissionError(), ExceptionGroup("", [RuntimeError()])])
+# watchfiles raises RuntimeError when a watch fails after it has started.
+errors = pytest.mark.parametrize("error", [PermissionError(), RuntimeError()])
 
 
 def break_watches(monkeypatch, module, error):
@@ -24,7 +24,7 @@ def break_watches(monkeypatch, module, error):
         raise error
         yield
 
-    monkeypatch.setattr(module, "awatch", failing)
+    monkeypatch.setattr(module, "watch_folders", failing)
 
 
 async def assert_changes_apply(folder, monkeypatch):
