@@ -1,5 +1,6 @@
 """The registry of filter types, and construction of each listener's filter chain."""
 
+import pkgutil
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
@@ -11,76 +12,73 @@ from edge.config.load import LoadedConfig
 from edge.config.model import ClientCertMode, FilterChain, FilterEntry, Listener
 from edge.config.problems import ConfigProblem, ConfigRejected, Path, did_you_mean
 from edge.config.validate import validate_model
-from edge.filters.access_log.filter import AccessLog
 from edge.filters.api_key_auth.filter import ApiKeyAuth
-from edge.filters.body_limit.filter import BodyLimit
-from edge.filters.circuit_breaker.filter import CircuitBreaker
-from edge.filters.concurrency_limit.filter import ConcurrencyLimit
 from edge.filters.context import FilterContext, FilterType
-from edge.filters.cors.filter import Cors
 from edge.filters.credential_inject.filter import CredentialInject
-from edge.filters.forwarded_headers.filter import ForwardedHeaders
 from edge.filters.grid_route.filter import GridRoute
 from edge.filters.header_sanitizer import HeaderSanitizer
-from edge.filters.headers.filter import Headers
-from edge.filters.ip_acl.filter import IpAcl
-from edge.filters.json_body_field.filter import JsonBodyField
 from edge.filters.jwt_auth.filter import JwtAuth
 from edge.filters.key_grants import KeyGrants
-from edge.filters.load_balancer.filter import LoadBalancer
-from edge.filters.mcp.filter import Mcp
-from edge.filters.model_authorization.filter import ModelAuthorization
 from edge.filters.order import PlaceholderFilter, check_order
 from edge.filters.origin_guard import OriginGuard
 from edge.filters.path_aliases import USUAL_PATHS
-from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
 from edge.filters.provider_boundary import CLIENT_HEADERS, ProviderResponseSanitizer
 from edge.filters.provider_route.filter import ProviderRoute
-from edge.filters.quota.filter import Quota
-from edge.filters.rate_limit.filter import RateLimit
-from edge.filters.request_id.filter import RequestId
 from edge.filters.request_metrics import RequestMetrics
 from edge.filters.router.filter import Router
 from edge.filters.secret_reader import FilterConfigError
-from edge.filters.static_response.filter import StaticResponse
-from edge.filters.timeout.filter import Timeout
-from edge.filters.tracing.filter import Tracing
 from edge.filters.upstream_rewrite.filter import UpstreamRewrite
 from edge.filters.upstream_rewrite.options import Options as RewriteOptions
 from edge.filters.upstream_rewrite.renames import declared_rules, read_renames
-from edge.filters.usage.filter import Usage
 from praxis_frozen import Frozen
 
-FILTERS: Mapping[str, FilterType] = {
-    "access_log": AccessLog,
-    "api_key_auth": ApiKeyAuth,
-    "body_limit": BodyLimit,
-    "circuit_breaker": CircuitBreaker,
-    "concurrency_limit": ConcurrencyLimit,
-    "cors": Cors,
-    "credential_inject": CredentialInject,
-    "forwarded_headers": ForwardedHeaders,
-    "grid_route": GridRoute,
-    "headers": Headers,
-    "intelligent_route": GridRoute,
-    "ip_acl": IpAcl,
-    "json_body_field": JsonBodyField,
-    "jwt_auth": JwtAuth,
-    "load_balancer": LoadBalancer,
-    "mcp": Mcp,
-    "model_authorization": ModelAuthorization,
-    "peer_identity_trust": PeerIdentityTrust,
-    "provider_route": ProviderRoute,
-    "quota": Quota,
-    "rate_limit": RateLimit,
-    "request_id": RequestId,
-    "router": Router,
-    "static_response": StaticResponse,
-    "timeout": Timeout,
-    "tracing": Tracing,
-    "upstream_rewrite": UpstreamRewrite,
-    "usage": Usage,
+_CLASSES = {
+    "access_log": "access_log.filter:AccessLog",
+    "api_key_auth": "api_key_auth.filter:ApiKeyAuth",
+    "body_limit": "body_limit.filter:BodyLimit",
+    "circuit_breaker": "circuit_breaker.filter:CircuitBreaker",
+    "concurrency_limit": "concurrency_limit.filter:ConcurrencyLimit",
+    "cors": "cors.filter:Cors",
+    "credential_inject": "credential_inject.filter:CredentialInject",
+    "forwarded_headers": "forwarded_headers.filter:ForwardedHeaders",
+    "grid_route": "grid_route.filter:GridRoute",
+    "headers": "headers.filter:Headers",
+    "intelligent_route": "grid_route.filter:GridRoute",
+    "ip_acl": "ip_acl.filter:IpAcl",
+    "json_body_field": "json_body_field.filter:JsonBodyField",
+    "jwt_auth": "jwt_auth.filter:JwtAuth",
+    "load_balancer": "load_balancer.filter:LoadBalancer",
+    "mcp": "mcp.filter:Mcp",
+    "model_authorization": "model_authorization.filter:ModelAuthorization",
+    "peer_identity_trust": "peer_identity_trust.filter:PeerIdentityTrust",
+    "provider_route": "provider_route.filter:ProviderRoute",
+    "quota": "quota.filter:Quota",
+    "rate_limit": "rate_limit.filter:RateLimit",
+    "request_id": "request_id.filter:RequestId",
+    "router": "router.filter:Router",
+    "static_response": "static_response.filter:StaticResponse",
+    "timeout": "timeout.filter:Timeout",
+    "tracing": "tracing.filter:Tracing",
+    "upstream_rewrite": "upstream_rewrite.filter:UpstreamRewrite",
+    "usage": "usage.filter:Usage",
 }
+
+
+class _FilterTypes(Mapping[str, FilterType]):
+    """The class of each filter by its name. It is imported when a configuration first uses it."""
+
+    def __getitem__(self, name: str) -> FilterType:
+        kind: FilterType = pkgutil.resolve_name(f"edge.filters.{_CLASSES[name]}")
+        return kind
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(_CLASSES)
+
+    def __len__(self) -> int:
+        return len(_CLASSES)
+
+
+FILTERS = _FilterTypes()
 
 _PROVIDER_FILTERS = (GridRoute, ProviderRoute, CredentialInject)
 _COMMON = ("filter", "name", "conditions", "response_conditions", "failure_mode")

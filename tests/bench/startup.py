@@ -7,19 +7,19 @@ take turns, and each ratio is the median of the rounds' ratios.
 import itertools
 import os
 import random
-import sqlite3
 import statistics
 import subprocess
 import sys
 import tempfile
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import date, timedelta
 from pathlib import Path
 
 import httpx
 import psutil
 
-from edge.money.storage.usage_file import Amounts, UsageKey, add_rows
+from edge.money.storage.usage_file import Amounts, UsageKey
+from tests.edge.kit.usage_files import add_usage
 from tests.forge.kit.runtime_labs import write_lab
 from tests.kit import release
 from tests.kit.eventually import eventually
@@ -29,6 +29,8 @@ HOST = "127.247.0.1"
 ADMIN = ("grid.admin.main",)
 OPERATOR = ("grid.reconcile.main", "--dir", "{folder}/east")
 EDGE = ("edge", "-c", "{folder}/east/edge.yaml")
+PROVIDER = ("edge", "-c", "{folder}/east/provider.yaml")
+MODEL_SERVER = ("edge.simulator", "--host", HOST, "--port", "8000", "--admin-port", "0", "--models", "m")
 FORGE = ("forge", "-c", "{folder}/forge.yaml", "--runtime", "embedded")
 COMPLETE = {
     "_PRAXIS_FORGE_COMPLETE": "complete_bash",
@@ -57,18 +59,18 @@ def command_s(tree, words, folder, **variables):
     process = start(tree, words, folder, **variables)
     _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
-    assert process.returncode == 0 or "status" in words, words  # the site's model server is missing
+    assert process.returncode == 0, words
     return usage.ru_utime + usage.ru_stime
 
 
 @contextmanager
-def ready(tree, words, folder, port):
-    """Run a server, and yield its CPU time until its `/readyz` first passes."""
+def ready(tree, words, folder, port, path="/readyz"):
+    """Run a server, and yield its CPU time until *path* first passes."""
 
     def is_ready():
         assert process.poll() is None, process.args
         try:
-            return client.get(f"http://{HOST}:{port}/readyz").is_success
+            return client.get(f"http://{HOST}:{port}{path}").is_success
         except httpx.TransportError:
             return False
 
@@ -105,21 +107,22 @@ def fill(usage_file):
         usd = chance.random() if model == 0 else 0.0
         key = UsageKey(text, f"tenant-{tenant}", f"{tenant:08x}", f"model-{model}", model == 0)
         rows[key] = Amounts(chance.randrange(1, 500), *tokens, usd=usd)
-    with closing(sqlite3.connect(usage_file)) as database, database:
-        add_rows(database, rows)
+    add_usage(usage_file, rows)
 
 
 def site(folder):
     old = release.source(release.NEWEST)
-    init = (*ADMIN, "init", "east", "--dir", folder, "--host", HOST, "--model", f"m=http://{HOST}:9")
+    init = (*ADMIN, "init", "east", "--dir", folder, "--host", HOST, "--model", f"m=http://{HOST}:8000")
     command_s(old, init, folder)
-    compare("grid-operator until ready", until_ready_s, OPERATOR, folder, 9900)
-    with ready(old, OPERATOR, folder, 9900):
-        eventually(lambda: any(Path(folder, "east/state").rglob("topology.json")))
+    with ExitStack() as servers:
+        servers.enter_context(ready(old, MODEL_SERVER, folder, 8000, "/v1/models"))
+        compare("grid-operator until ready", until_ready_s, OPERATOR, folder, 9900)
+        servers.enter_context(ready(old, OPERATOR, folder, 9900))
+        servers.enter_context(ready(old, PROVIDER, folder, 9911))
         compare("praxis-edge until ready", until_ready_s, EDGE, folder, 9901)
-        with ready(old, EDGE, folder, 9901):
-            for title, words in SITE_COMMANDS.items():
-                compare(title, command_s, words, folder)
+        servers.enter_context(ready(old, EDGE, folder, 9901))
+        for title, words in SITE_COMMANDS.items():
+            compare(title, command_s, words, folder)
     fill(Path(folder, "east/usage/edge.usage.db"))
     compare("usage --daily, 90,000 rows", command_s, (*EDGE, "usage", "--daily"), folder)
 
