@@ -68,7 +68,7 @@ def test_every_metric_in_the_source_is_listed():
     ] == []
 
 
-@pytest.mark.parametrize("name", {kind: name for name, kind in reversed(FILTERS.items())}.values())
+@pytest.mark.parametrize("name", {kind: name for name, kind in reversed([*FILTERS.items()])}.values())
 def test_a_filter_lists_the_statuses_of_its_refusals(name):
     folder = Path(inspect.getfile(FILTERS[name])).parent
     code = "".join(file.read_text("utf-8") for file in folder.glob("*.py"))
