@@ -35,6 +35,7 @@ class ServiceStarts:
         self._expected: dict[str, ExpectedService] = {}
         self.stores: list[Key] = []
         code = prepared.jobs.code
+        self._declared = list(code.services)
         for change in (action.change for action in prepared.plan.actions):
             key = change.key
             if key.kind != "service" or change.verb not in _STARTS or key.name not in code.services:
@@ -59,7 +60,7 @@ class ServiceStarts:
         """Wrap a scheduler's callbacks, so that the runtime hears of the starts before the first of them."""
 
         def act(action: Action, progress: Progress) -> None:
-            if action.change.key.kind == "service" and action.change.verb in _STARTS:
+            if action.change.key.kind == "service" and action.change.verb in (*_STARTS, Verb.REMOVE):
                 self._announce()
             work.act(action, progress)
 
@@ -76,7 +77,7 @@ class ServiceStarts:
     def _announce(self) -> None:
         with self._lock:
             if not self._is_announced:
-                self._host.expect_services(self._expected, self._owner)
+                self._host.expect_services(self._expected, self._declared, self._owner)
                 self._is_announced = True
                 self._abandon(self._lost)
 

@@ -81,10 +81,12 @@ class SupervisorClient:
         """
         return bool(self._change({"op": "reserve", "name": subnet}, scope))
 
-    def expect(self, services: Mapping[str, Mapping[str, object]], scope: str) -> None:
+    def expect(
+        self, services: Mapping[str, Mapping[str, object]], declared: Sequence[str], scope: str
+    ) -> None:
         """Name the services that this command will start, each with the first fields of a `Guarded`."""
         with _unless_unknown():
-            self._change({"op": "expect", "name": "*", "services": services}, scope)
+            self._change({"op": "expect", "name": "*", "services": services, "declared": declared}, scope)
 
     def abandon(self, names: Sequence[str]) -> None:
         """Say that this command will not start these expected services, unless it has done so already."""

@@ -222,12 +222,12 @@ class SupervisorDaemon:
                 deadline = asyncio.get_running_loop().time() + WAIT_S
                 services = request["services"]
                 expected = {name: Guarded(**services[name], deadline=deadline) for name in services}
-                return self._network.guard.expect(expected)
+                return self._network.guard.expect(expected, request["declared"])
             case "start-again":
                 return to_json(supervisor.start(request["name"]))
             case "stop":
                 await supervisor.stop(request["name"], request["grace_s"])
-                return self._network.guard.on_stop(request["name"])
+                return self._network.on_stop(request["name"])
             case "remove":
                 if (status := supervisor.status(request["name"])) and status.id == request["id"]:
                     await supervisor.remove(request["name"], request["grace_s"])

@@ -2,11 +2,11 @@
 
 Until the lab's database listens, `localhost:5432` would lead to the machine's own server or to another lab's,
 and a migration would run there. Nobody knows a store's port before the store binds it. So until then, every
-connection to an outside program waits.
+connection to an outside program waits. A stopped store still counts, because its clients try to reconnect.
 """
 
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from forge.embedded.process.spec import OPT_OUT
 from praxis_frozen import Frozen
@@ -20,13 +20,16 @@ class Objection(Frozen):
     service: str
     why: str
     may_wait: bool = False
+    is_stopped: bool = False
 
     def log_line(self, destination: str) -> str:
         connection = f"a connection to {destination}, which is outside the lab"
         if self.may_wait:
             return f"holding {connection}: {self.why}"
-        way_out = f'If the lab should use that program, give {self.service} `env: {{{OPT_OUT}: "1"}}`'
-        return f"refused {connection}: {self.why}. {way_out}"
+        way_out = f'give {self.service} `env: {{{OPT_OUT}: "1"}}`'
+        if self.is_stopped:
+            way_out = f"run `praxis-forge stop`, and start the lab without {self.service}"
+        return f"refused {connection}: {self.why}. If the lab should use that program, {way_out}"
 
 
 @dataclass(slots=True)
@@ -58,10 +61,14 @@ class Guard:
     def __init__(self) -> None:
         self._expected: dict[str, Guarded] = {}
         self._started: dict[str, Guarded] = {}
+        self._stopped: dict[str, Guarded] = {}
+        """The stopped and removed services. They count until they start again, or the whole lab stops."""
+        self._declared: Collection[str] = ()
 
-    def expect(self, services: Mapping[str, Guarded]) -> None:
-        """Note the services that a command will start, in place of those of the last command."""
+    def expect(self, services: Mapping[str, Guarded], declared: Collection[str]) -> None:
+        """Note the services that a command will start, and the names of all that the lab now declares."""
         self._expected = dict(services)
+        self._declared = declared
 
     def abandon(self, name: str) -> None:
         """Note that the command will not start a service after all."""
@@ -71,6 +78,7 @@ class Guard:
             self._expected[name].failure = "has not started"
 
     def on_start(self, name: str, now: float) -> None:
+        self._stopped.pop(name, None)
         service = self._expected.pop(name, None) or self._started.get(name)
         if service is not None:
             service.deadline = now + WAIT_S
@@ -94,12 +102,20 @@ class Guard:
             service.is_store = False
             service.ports = ()
 
-    def on_stop(self, name: str) -> None:
-        if name in self._started:
-            self._started[name].is_stopped = True
+    def on_stop(self, name: str, taken_ports: Collection[int]) -> None:
+        """Note that a service was stopped or removed. Outside programs listen on the *taken_ports*."""
+        service = self._started.get(name)
+        if service is None or service.is_stopped:
+            return
+        service.is_stopped = True
+        # A server's free port is not kept, so that the user can run that server in a debugger.
+        self._stopped[name] = service if service.is_store else replace(service, ports=taken_ports)
+
+    def declared_ports(self, name: str) -> Collection[int]:
+        return self._started[name].ports if name in self._started else ()
 
     def forget(self, name: str) -> None:
-        """Stop guarding a service that was removed, or whose binds cannot be seen."""
+        """Drop a service that was stopped and removed, or whose binds cannot be seen."""
         self._started.pop(name, None)
 
     def guards(self, name: str) -> bool:
@@ -121,6 +137,15 @@ class Guard:
 
     def objection(self, caller: str, port: int, now: float) -> Objection | None:
         """Return why *caller* must not reach an outside program on a port now, or None if it may."""
+        for name, service in self._stopped.items():
+            if name not in self._declared or name in self._expected:
+                continue
+            if port in service.tried_ports or port in service.ports:
+                return Objection(name, f"that is the port of {name}, which was stopped", is_stopped=True)
+            if service.is_store and not service.has_bound:
+                return Objection(
+                    name, f"the store {name} was stopped before it bound a port", is_stopped=True
+                )
         waits = None
         for name, service in self._counted():
             if caller in service.starts_after:

@@ -349,8 +349,11 @@ class EmbeddedHost:
     def export_addresses(self, service: Key, addresses: Sequence[tuple[str, int]]) -> None:
         self._client.export(service.name, addresses)
 
-    def expect_services(self, services: Mapping[str, ExpectedService], owner: Owner) -> None:
-        self._client.expect({name: asdict(one) for name, one in services.items()}, owner.environment_id)
+    def expect_services(
+        self, services: Mapping[str, ExpectedService], declared: Sequence[str], owner: Owner
+    ) -> None:
+        expected = {name: asdict(one) for name, one in services.items()}
+        self._client.expect(expected, declared, owner.environment_id)
 
     def abandon_services(self, names: Sequence[str]) -> None:
         self._client.abandon(names)

@@ -275,7 +275,7 @@ class ContainerHost:
     def export_addresses(self, service: Key, addresses: Sequence[tuple[str, int]]) -> None:
         """Do nothing, because `tc` delays any connection to a container."""
 
-    def expect_services(self, services: Mapping[str, object], owner: Owner) -> None:
+    def expect_services(self, services: Mapping[str, object], declared: Sequence[str], owner: Owner) -> None:
         """Do nothing, because a container's localhost never leads to another program."""
 
     def abandon_services(self, names: Sequence[str]) -> None:

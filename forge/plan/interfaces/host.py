@@ -290,8 +290,13 @@ class Host(Protocol):
         """Prepare a service's addresses for clients on this machine, so that a later delay can reach them."""
         ...
 
-    def expect_services(self, services: Mapping[str, ExpectedService], owner: Owner) -> None:
-        """Note the services that a command will start, so that no client reaches another program instead."""
+    def expect_services(
+        self, services: Mapping[str, ExpectedService], declared: Sequence[str], owner: Owner
+    ) -> None:
+        """Note the services that a command will start, so that no client reaches another program instead.
+
+        *declared* names all services of the lab. Any other was deleted on purpose, and keeps no port.
+        """
         ...
 
     def abandon_services(self, names: Sequence[str]) -> None:

@@ -267,7 +267,7 @@ class FakeHost:
     def export_addresses(self, service, addresses):
         pass
 
-    def expect_services(self, services, owner):
+    def expect_services(self, services, declared, owner):
         pass
 
     def abandon_services(self, names):

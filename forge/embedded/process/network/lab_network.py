@@ -177,6 +177,10 @@ class Network:
         if self._switch is not None:
             self._switch.detach(name)
 
+    def on_stop(self, name: str) -> None:
+        """Note that a command has stopped a process."""
+        self._outside.on_stop(name)
+
     def forget(self, name: str) -> None:
         """Release the listeners, relays and name servers of a removed process."""
         host = self._hosts.pop(name, None)
@@ -184,6 +188,7 @@ class Network:
         self._published.pop(name, None)
         self._reached.pop(name, None)
         self._localhost.forget(name)
+        self.on_stop(name)
         self.guard.forget(name)
         if host is not None and host not in self._hosts.values():
             self._nat.forget(host)

@@ -44,6 +44,15 @@ class OutsideConnections:
         self._held_ports.pop(name, None)
         self.guard.on_exit(name, has_completed=has_completed)
 
+    def on_stop(self, name: str) -> None:
+        """Note that a service was stopped or removed."""
+        taken = []
+        for port in self.guard.declared_ports(name):
+            inodes = listeners_for(("127.0.0.1", port))
+            if inodes and not self._is_of_lab(inodes):
+                taken.append(port)
+        self.guard.on_stop(name, taken)
+
     def objection(self, caller: str, address: Address) -> Objection | None:
         """Return why a connection to the machine's localhost must not begin now, or None if it may."""
         objection = self.guard.objection(caller, address[1], self._loop.time())
@@ -96,9 +105,8 @@ class OutsideConnections:
             while not call.is_interrupted(_ENDING_SIGNALS):
                 await asyncio.sleep(_POLL_S)
                 if self.guard.is_gone(store):
-                    self._report(
-                        caller, Objection(store, f"the store {store} was stopped"), f"localhost:{port}"
-                    )
+                    stopped = Objection(store, f"the store {store} was stopped", is_stopped=True)
+                    self._report(caller, stopped, f"localhost:{port}")
                     break
                 objection = self.guard.objection(caller, port, self._loop.time())
                 if objection is None or not objection.may_wait or objection.service != store:

@@ -111,16 +111,42 @@ def test_which_services_keep_a_client_inside(forge, outsider, server, is_reached
 
 
 @pytest.mark.long
-def test_a_stopped_store_no_longer_counts_and_its_waiting_client_is_refused(forge, outsider):
+def test_a_stopped_stores_client_is_refused_until_the_lab_starts_without_that_store(forge, outsider):
     client = {"name": "client", "command": connect(outsider.port)}
     write_lab(forge.folder, services=[{"name": "db", "command": "sleep 600"}, client])
     forge("up")
     eventually(lambda: "holding a connection" in forge("logs", "client").stdout)
     forge("service", "stop", "db")
     eventually(lambda: "ConnectionRefusedError" in forge("logs", "client").stdout)
+    assert "run `praxis-forge stop`, and start the lab without db" in forge("logs", "client").stdout
     assert not outsider.was_reached()
-    forge("service", "start", "client")
+    forge("stop")
+    forge("up", "client", check=None)
     eventually(outsider.was_reached)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["redis", "search"], ids=["a store", "a declared port"])
+@pytest.mark.parametrize("command", ["down", "down -v", "service stop"])
+def test_a_stopped_service_keeps_its_clients_inside_until_it_is_deleted(forge, outsider, name, command):
+    script = f"import socket, time; s = socket.create_server(('', {outsider.port})); time.sleep(600)"
+    server = {"name": name, "command": [sys.executable, "-ISc", script]}
+    if name == "search":
+        server["ports"] = [f"127.0.0.1::{outsider.port}"]
+    web = {"name": "web", "command": "sleep 600"}
+    write_lab(forge.folder, services=[server, web])
+    client = ("exec", "-T", "web", *connect(outsider.port))
+    forge("up")
+    eventually(lambda: forge(*client, check=None).returncode == 0)
+    forge(*command.split(), name)
+    forge(*client, check=1)
+    forge("service", "restart", "web")
+    forge(*client, check=1)
+    assert not outsider.was_reached()
+    write_lab(forge.folder, services=[web | {"env": {"USES": "the machine's server"}}])
+    forge("up")
+    forge(*client)
+    assert outsider.was_reached()
 
 
 @pytest.mark.long
