@@ -134,18 +134,23 @@ class OldCode:
         names += [f"the settings of {name}" for name in sorted(self.settings)]
         verb = "loaded" if servers or self.volumes else "applied"
         what = f"the lab has not {verb} your edits of {list_files(names)}, so the {command} did not begin"
-        hint = self._hint(command, servers.keys() - self.volumes.keys(), jobs.keys() | self.settings)
+        hint = self._hint(command, servers.keys() - self.volumes.keys(), all_jobs)
         error = Unhealthy("FG0945", what, why="\n".join(why), hint=hint, detail=tuple(self._data_lines()))
         error.snippet = tuple(settings.lines())
         return error
 
-    def _hint(self, command: str, servers: Collection[str], jobs: Collection[str]) -> str:
+    def _hint(self, command: str, servers: Collection[str], all_jobs: Collection[str]) -> str:
         runs = [f"`praxis-forge down {' '.join(sorted(self.volumes))}`"] if self.volumes else []
         runs += [restart_command(servers)] if servers else []
-        steps = [f"run {' and '.join(runs)}"] if runs else []
-        if jobs:  # no command names a job, because it may be a seed that empties tables
-            names = ", ".join(sorted(jobs))
-            steps.insert(0, f"list the files that {names} must run for under `restartOnChange`")
+        steps = []
+        # No command names a job, because it may be a seed that empties tables.
+        if jobs := ", ".join(sorted(self.jobs.keys() | self.settings)):
+            steps.append(f"list the files that {jobs} must run for under `restartOnChange`")
+        if has_unapplied_job := not self.unapplied.keys().isdisjoint(all_jobs):
+            steps.append(
+                "list the migrations' folder under `restartOnChange` of the service that applies them"
+            )
+        steps += [f"run {' and '.join(runs)}"] if runs else []
         hint = " and ".join([*steps, f"{command} again"])
         flag = "with --accept-migrations" if command == "test" else f"after {_ACCEPT}"
         if self.scripts:
@@ -153,10 +158,11 @@ class OldCode:
         hint += f", or pass --ignore-edits to {command} the lab as it is"
         if self.scripts:
             hint += ". If the reset is done, or the file never ran, only --accept-migrations is needed"
-        elif not self.unapplied.keys().isdisjoint(jobs):
-            hint += ". The service that applies migrations should list their folder. "
-            hint += f"If they have run already, {command} {flag}"
-        if jobs:
+        elif has_unapplied_job:
+            hint += f". If the migrations have run already, {command} {flag}"
+        elif self.unapplied:
+            hint += ". The service that applies migrations should list their folder under `restartOnChange`"
+        if jobs or has_unapplied_job:
             hint += f". Otherwise, {HOW_TO_REPEAT}"
         if self.volumes:
             hint += ". `down SERVICE` deletes what the service has written to its anonymous volumes"

@@ -91,32 +91,19 @@ class OldCodeGuard:
         applied = AppliedScripts(jobs)
         applied.adopt_running()
         scripts = set(applied.changed())
-        appliers: dict[str, list[str]] = {}
         for key in used:
             service = jobs.services[key.name]
             if key.name in applied.started:
                 scripts |= applied.unrecorded(applied.init_scripts(service))
-            for migration in sorted(applied.unrecorded(applied.applied_by(service))):
-                appliers.setdefault(migration, []).append(key.name)
-        starting = {key.name for key in acting if key.kind == "service"}
-        new = {migration: names for migration, names in appliers.items() if starting.isdisjoint(names)}
-        # Another service's start records a migration too, although only the reloader may apply it.
-        for service in (jobs.services[key.name] for key in used if key.name not in starting):
-            if service.restart_on_change == () and service.name not in jobs.code.jobs:
-                for migration in sorted(applied.missed_by(service)):
-                    new.setdefault(migration, []).append(service.name)
+        staying = [jobs.services[key.name] for key in used if key not in acting]
         if self._accepts_migrations:
-            # The flag may mean that an edited migration never ran, so its job must still run.
-            still_to_run = scripts & applied.left_to_jobs & appliers.keys()
-            applied.accept({*scripts, *new}, still_to_run)
-            new = {migration: names for migration, names in new.items() if migration in still_to_run}
+            # The flag may mean that an edited migration never ran, so it must still be applied.
+            applied.accept(scripts, set().union(*map(applied.missed_by, staying)) - scripts)
             self._accepts_migrations = False  # a later edit is not what the user has seen
         else:
             old.scripts = sorted(scripts)
             old.gone = {name for name, digest in applied.digests(scripts).items() if not digest}
-        for migration, names in new.items():
-            for name in names:
-                old.unapplied.setdefault(name, []).append(migration)
+        old.unapplied = {one.name: sorted(new) for one in staying if (new := applied.missed_by(one))}
         applied.save()
 
     def _uses(self, service: str) -> bool:

@@ -24,7 +24,6 @@ from forge.host.file_lists import Scope, changed_at
 from forge.plan.readiness.lifetimes import has_succeeded
 from forge.plan.restarts.source_files import is_migration, migration_folders, series_folder
 from forge.plan.values import Key, Observed, Phase
-from forge.spec.lifetime import Lifetime
 from forge.spec.services import Service
 from forge.state import kept_data
 
@@ -38,15 +37,13 @@ class _Entry(BaseModel, defer_build=True):
     Attributes:
         stores: The services that have started on this data, and so run no further init script.
         files, tried: The digest of each script that has run, or is being tried, by its path from the lab.
-        left_to_jobs: Those of them that only a server has started with. It may have applied them, or not.
         tried_at: When that start was asked for. It counts only if the service has started since.
-        seen: By server, the scripts that were there at its last start, or that the user has accepted since.
+        seen: By service, the scripts that were there at its last start, or that the user has accepted since.
     """
 
     stores: list[str] = []
     files: dict[str, str] = {}
     tried: dict[str, str] = {}
-    left_to_jobs: list[str] = []
     tried_at: float = 0.0
     seen: dict[str, list[str]] = {}
 
@@ -63,11 +60,9 @@ class AppliedScripts:
         shares_data = not suffix or self.databases or jobs.code.lab.load().protected_volumes
         self._part = "" if shares_data else str(suffix)
         self.files: dict[str, str] = {}
-        self.left_to_jobs: set[str] = set()
         self.started: set[str] = set()
         self.tried: dict[str, _Entry] = {}
         self._below = cache(self._migrations_below)
-        self._rank = cache(self._rank_of)
         self.migrations = cache(self._migrations_of)
         self._seen: dict[str, list[str]] = {}
         if self._part not in self._stored or not self._has_data():
@@ -77,9 +72,9 @@ class AppliedScripts:
                 entry = _Entry.model_validate(stored)
                 self.files |= {path: digest for path, digest in entry.files.items() if digest}
                 self.started.update(entry.stores)
-                self.left_to_jobs.update(entry.files.keys() & entry.left_to_jobs)
-                self.tried[name] = entry.model_copy(update={"stores": [], "files": {}, "seen": {}})
+                self.tried[name] = _Entry(tried=entry.tried, tried_at=entry.tried_at)
                 self._seen |= entry.seen
+        self._seen = dict.fromkeys(self.started, sorted(self.files)) | self._seen
         self.settle(jobs.observed)
 
     @cached_property
@@ -99,9 +94,6 @@ class AppliedScripts:
 
     def settle(self, observed: Mapping[Key, Observed]) -> None:
         """Record what the starts that have succeeded were tried with. A failed migration may be corrected."""
-        failed: set[str] = set()
-        applied: set[str] = set()
-        succeeded: dict[str, str] = {}
         for name in list(self.tried):
             key = Key("service", name)
             live = observed.get(key)
@@ -113,14 +105,7 @@ class AppliedScripts:
             if live and (live.started_at or 0.0) < attempt.tried_at:
                 continue
             if live is None or has_succeeded(live) or live.phase not in (Phase.FAILED, Phase.BROKEN):
-                succeeded |= attempt.tried
-                applied |= attempt.tried.keys() - attempt.left_to_jobs
-            elif self._code.spec.lifetimes.get(name) is not Lifetime.SERVER:
-                failed.update(attempt.tried)
-        self.left_to_jobs |= succeeded.keys() - self.files.keys()
-        failed &= self.left_to_jobs
-        self.files = {name: digest for name, digest in (succeeded | self.files).items() if name not in failed}
-        self.left_to_jobs -= applied | failed
+                self.files = attempt.tried | self.files
 
     def _migrations_of(self, name: str) -> set[str]:
         """Return the migrations that a service sees, also in its image's build context."""
@@ -150,28 +135,23 @@ class AppliedScripts:
     def _all_init_scripts(self) -> set[str]:
         return {name for service in self._code.spec.services for name in self.init_scripts(service)}
 
-    def _rank_of(self, name: str) -> int:
-        """Return 0 for a service that lists a migrations' folder, or else 1 for a job and 2 for a server."""
-        code = self._code
-        listed = self._names(code.services[name].restart_on_change or ()) - {"."}
-        seen = self.migrations(name) if listed else ()
-        if listed & self._names(code.spec.migrations).union(*map(migration_folders, seen)):
-            return 0
-        return 1 if name in code.jobs else 2
+    def _listed_by(self, service: Service) -> set[str]:
+        """Return the migrations whose own folder is under a service's `restartOnChange`, unlike a parent."""
+        listed = self._names(service.restart_on_change or ()) - {"."}
+        seen = self.migrations(service.name) if listed else ()
+        folders = listed & self._names(self._code.spec.migrations).union(*map(migration_folders, seen))
+        return {name for name in seen if any(map(Path(name).is_relative_to, folders))}
+
+    @cached_property
+    def _all_listed(self) -> set[str]:
+        return {name for one in self._code.spec.services if one.auto_start for name in self._listed_by(one)}
 
     def _names(self, paths: Collection[str]) -> set[str]:
         return {self._code.name((self._code.root / path).resolve()) for path in paths}
 
     def applied_by(self, service: Service) -> set[str]:
-        """Return the migrations that a service's start applies: those that no service of lower rank sees."""
-        return self._unseen_below(self._rank(service.name), service)
-
-    def _unseen_below(self, rank: int, service: Service) -> set[str]:
-        found = self.migrations(service.name)
-        for other in self._code.spec.services:
-            if found and other.auto_start and self._rank(other.name) < rank:
-                found = found - self.migrations(other.name)
-        return found
+        """Return the migrations that a service's start may apply: those that it lists, or that none does."""
+        return self._listed_by(service) | (self.migrations(service.name) - self._all_listed)
 
     def init_scripts(self, service: Service) -> set[str]:
         """Return what a mount, the build or forge.yaml puts in a service's `docker-entrypoint-initdb.d`."""
@@ -204,18 +184,16 @@ class AppliedScripts:
 
     def note_attempt(self, service: Service, at: float, unbuilt: Collection[str] = ()) -> None:
         """Save the new migrations that a start may try, so that a kill loses none. Raises FG0756."""
-        # Unless another service lists their folder, a server may migrate as it starts, even beside a job.
-        possible = self._unseen_below(min(self._rank(service.name), 1), service).difference(unbuilt)
-        new = self.digests(possible - (self.files.keys() - self.left_to_jobs))
-        attempt = _Entry(tried=new, left_to_jobs=sorted(new.keys() - self.applied_by(service)), tried_at=at)
-        if new:
+        attempt = _Entry(
+            tried=self.digests(self.applied_by(service).difference(unbuilt, self.files)), tried_at=at
+        )
+        if attempt.tried:
             self.save({service.name: attempt})
         self.tried[service.name] = attempt
 
     def note_start(self, service: Service, migrations: Collection[str], init: Mapping[str, str]) -> None:
         """Note a start that saw these scripts. An init script that fails does not run again either."""
-        if service.name not in self._code.jobs:
-            self._seen[service.name] = sorted({*migrations, *init})
+        self._seen[service.name] = sorted({*migrations, *init})
         if service.name not in self.started:
             self.files = {**init, **self.files}
         self.started.add(service.name)
@@ -246,17 +224,21 @@ class AppliedScripts:
         return changed
 
     def unrecorded(self, scripts: Collection[str]) -> set[str]:
-        """Return the scripts that the service which applies them has yet to start with."""
-        tried = [one.tried.keys() - one.left_to_jobs for one in self.tried.values()]
-        return set(scripts).difference(self.files.keys() - self.left_to_jobs, *tried)
+        return set(scripts).difference(self.files, *(one.tried for one in self.tried.values()))
 
-    def missed_by(self, server: Service) -> set[str]:
-        """Return the migrations that came after a server's last start, whoever has recorded them since."""
-        live = self._jobs.observed.get(Key("service", server.name))
-        if server.name not in self._seen or live is None:
-            return set()
-        unseen = self.migrations(server.name).difference(self._seen[server.name])
-        return {name for name in unseen if changed_at(self._code.root / name) >= (live.started_at or 0.0)}
+    def missed_by(self, service: Service) -> set[str]:
+        """Return the migrations that came after a service's last start, and that it may have to apply."""
+        # A server that reloads itself may also migrate, whichever code generator lists the folder.
+        is_reloader = service.restart_on_change == () and service.name not in self._code.jobs
+        migrations = self.migrations(service.name) if is_reloader else self.applied_by(service)
+        unseen = migrations.difference(self._seen.get(service.name, self.files))
+        key = Key("service", service.name)
+        run = self._jobs.finished.get(key) or self._jobs.observed.get(key)
+        started_at = (run and run.started_at) or 0.0
+        # A killed command has not saved what its starts have seen.
+        return self.unrecorded(unseen) | {
+            one for one in unseen if changed_at(self._code.root / one) >= started_at
+        }
 
     def record_for_tests(self) -> None:
         """Record the project's migrations if only the test command can apply them to the lab's stores."""
@@ -266,19 +248,16 @@ class AppliedScripts:
             self.files |= self.digests(self.unrecorded(found - self._all_init_scripts))
             self.save()
 
-    def accept(self, scripts: Collection[str], still_to_run: Collection[str]) -> None:
-        """Record the scripts as they are now, and forget those that are gone."""
-        self.left_to_jobs = self.left_to_jobs.difference(scripts).union(still_to_run)
-        self.files = {name: digest for name, digest in (self.files | self.digests(scripts)).items() if digest}
-        self._seen = {server: sorted({*seen, *scripts}) for server, seen in self._seen.items()}
+    def accept(self, edited: Collection[str], applied: Collection[str]) -> None:
+        """Record the scripts as they are now, and forget those that are gone. The *applied* count as run."""
+        files = self.files | self.digests({*edited, *applied})
+        self.files = {name: digest for name, digest in files.items() if digest}
+        self._seen = {service: sorted({*seen, *applied}) for service, seen in self._seen.items()}
 
     def save(self, attempts: Mapping[str, _Entry] = {}) -> None:
         """Write the record to disk if it has changed. Raises OperationFailed FG0756."""
         entries = {name: one for name, one in {**self.tried, **attempts}.items() if one.tried}
-        left = sorted(self.left_to_jobs)
-        entries[""] = _Entry(
-            stores=sorted(self.started), files=self.files, left_to_jobs=left, seen=self._seen
-        )
+        entries[""] = _Entry(stores=sorted(self.started), files=self.files, seen=self._seen)
         own = {name: entry.model_dump() for name, entry in entries.items()}
         if own != self._stored.get(self._part) and (self.started or self._stored or attempts):
             stored = {"": self._stored.get("", {}), self._part: own}

@@ -73,7 +73,7 @@ class Project(FakeLab):
     def test(self, *, ignores_edits=False, **flags):
         """Update the lab as tests do. Return the replaced services, RESET, or the error's advice.
 
-        That is `ask` with the jobs that need `restartOnChange`, and then its commands.
+        That is `ask` with the jobs that need `restartOnChange`, `who migrates`, and then its commands.
         """
         before = {thing.id for thing in self.machine.containers.values()}
         guard = OldCodeGuard(self.lab, ignores_edits=ignores_edits, **flags)
@@ -85,6 +85,7 @@ class Project(FakeLab):
             if error.hint.startswith("reset"):
                 return RESET
             asked = [f"ask {jobs}" for jobs in re.findall("list the files that (.*) must run", error.hint)]
+            asked += ["who migrates"] if "list the migrations' folder" in error.hint else []
             advice = error.hint.partition(" test again")[0]
             return ", ".join([*asked, *re.findall("`praxis-forge ([^`]*)`", advice)])
         return " ".join(one.key.name for one in self.machine.containers.values() if one.id not in before)

@@ -155,10 +155,16 @@ LISTS = PROJECT | {"restartOnChange": ["migrations"]}
     ("services", "advice", "needed"),
     [
         ({"web": RELOADER}, "service restart web", "web"),
-        ({"web": RELOADER, "seed": RELOADER | JOB}, "ask seed, service restart web", "seed web"),
-        ({"web": EVERYTHING, "migrate": RELOADER | JOB}, "ask migrate", "migrate"),
+        ({"web": RELOADER, "seed": RELOADER | JOB}, "who migrates, service restart web", "seed web"),
+        ({"web": EVERYTHING, "migrate": RELOADER | JOB}, "who migrates", "migrate"),
         ({"web": RELOADER, "codegen": LISTS | JOB, "seed": RELOADER | JOB}, "service restart web", "web"),
-        ({"web": EVERYTHING, "seed": PROJECT | JOB | {"restartOnChange": ["app"]}}, "ask seed", "seed"),
+        ({"web": EVERYTHING, "seed": PROJECT | JOB | {"restartOnChange": ["app"]}}, "who migrates", "seed"),
+        (
+            {"web": PROJECT | {"restartOnChange": ["app"]}, "assets": EVERYTHING | JOB},
+            "service restart web",
+            "web",
+        ),
+        ({"migrate": RELOADER | JOB, "assets": EVERYTHING | JOB}, "who migrates", "migrate"),
     ],
 )
 def test_a_new_migration_stops_tests_despite_any_list(project, services, advice, needed):
@@ -166,25 +172,42 @@ def test_a_new_migration_stops_tests_despite_any_list(project, services, advice,
     project.edit("migrations/0002.sql")
     assert project.test() == advice
     for name in needed.split():
-        assert project.test().startswith(("ask", "service"))
+        assert project.test().startswith(("who", "service"))
         project.start_again(name)
-    assert project.test() in ("", "web", "codegen")
+    assert project.test() in ("", "web", "codegen", "assets")
 
 
 @pytest.mark.parametrize(
     ("listed", "advice"),
     [
-        ("shop/alembic/versions", "ask migrate"),
-        ("./shop/alembic/", "ask migrate"),
-        ("shop", "seed"),
-        ("migrate.sh", "seed"),
+        ("shop/alembic/versions", "migrate"),
+        ("./shop/alembic/", "migrate"),
+        ("migrations", "who migrates"),
+        ("shop", "who migrates"),
+        (".", "who migrates"),
     ],
 )
-def test_only_a_service_that_lists_a_folder_of_migrations_applies_those_of_a_new_app(project, listed, advice):
-    write_files(project.folder, {"shop/alembic/versions/a.py": "", "migrate.sh": ""})
-    project.start(migrate=PROJECT | JOB | {"restartOnChange": [listed]}, seed=EVERYTHING | JOB)
-    project.edit("blog/migrations/0001_initial.py")
+def test_only_a_migrations_own_folder_says_who_applies_it(project, listed, advice):
+    write_files(project.folder, {"shop/alembic/versions/a.py": ""})
+    project.start(migrate=PROJECT | JOB | {"restartOnChange": [listed]}, seed=RELOADER | JOB)
+    project.edit("shop/alembic/versions/b.py")
     assert project.test() == advice
+
+
+def test_a_job_that_lists_one_folder_does_not_stand_for_the_server_that_applies_another(project):
+    project.start(migrate=LISTS | JOB, blog=PROJECT | {"restartOnChange": ["app"]})
+    project.edit("migrations/0002.sql")
+    project.edit("blog/migrations/0001_initial.py")
+    project.start_again("migrate")
+    assert project.test() == "service restart blog"
+
+
+def test_listing_the_folder_answers_who_migrates(project):
+    project.start(migrate=EVERYTHING | JOB, seed=RELOADER | JOB)
+    project.edit("migrations/0002.sql")
+    assert project.test() == "who migrates"
+    project.declare(migrate=LISTS | JOB, seed=RELOADER | JOB)
+    assert (project.test(), project.test()) == ("migrate", "")
 
 
 def test_a_server_that_lists_the_folder_spares_the_seed(project):
@@ -210,7 +233,7 @@ def test_a_lab_of_stores_records_what_the_test_command_may_apply(project, servic
     assert project.test() == result
 
 
-@pytest.mark.parametrize(("has_started", "result"), [(True, RESET), (False, "ask migrate")])
+@pytest.mark.parametrize(("has_started", "result"), [(True, RESET), (False, "ask migrate, who migrates")])
 def test_a_killed_up_has_recorded_a_migration_only_if_the_job_started(project, has_started, result):
     project.start(db=DB, migrate=MIGRATE)
     project.edit("migrations/0002.sql")
@@ -247,7 +270,7 @@ def test_the_flag_accepts_a_migration_that_was_applied_by_hand(project):
 @pytest.mark.parametrize(
     ("job", "results"),
     [
-        ({"restartOnChange": []}, (RESET, "ask setup")),
+        ({"restartOnChange": []}, (RESET, "who migrates")),
         ({"restartOnChange": ["."]}, (RESET, "setup")),
         ({"restartOnChange": ["migrations"]}, ("setup", "")),
         ({"autoStart": False}, (RESET, "")),
@@ -263,13 +286,22 @@ def test_a_server_may_have_applied_a_migration_unless_a_job_lists_the_folder(pro
 
 
 @pytest.mark.parametrize("job", [{"job": True}, {"job": None}], ids=["declared", "undeclared"])
-def test_a_migration_that_has_failed_can_be_corrected(project, job):
-    setup = PROJECT | job
-    project.declare(db=DB, web=RELOADER, setup=setup | {"args": ["exit", "1"]})
+@pytest.mark.parametrize(
+    ("web", "listed", "result"),
+    [
+        ({}, ["migrations"], "setup"),
+        ({"dependsOn": {"setup": {"condition": "completed"}}}, None, "setup web"),
+        ({}, None, RESET),
+    ],
+    ids=["the job lists the folder", "the server waits", "the server may have applied it"],
+)
+def test_a_migration_that_has_failed_can_be_corrected(project, job, web, listed, result):
+    setup = PROJECT | job | {"restartOnChange": listed}
+    project.declare(db=DB, web=RELOADER | web, setup=setup | {"args": ["exit", "1"]})
     project.up()
     project.edit("migrations/0001.sql")
-    project.declare(db=DB, web=RELOADER, setup=setup | JOB)
-    assert project.test() == "setup"
+    project.declare(db=DB, web=RELOADER | web, setup=setup | JOB)
+    assert project.test() == result
 
 
 @pytest.mark.parametrize("name", ["init/1.sql", "init/2.sql", "init/rows.csv", "-init/1.sql"])

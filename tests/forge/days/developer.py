@@ -240,7 +240,10 @@ class Developer:
         code, output = self.run_test(self.forge, *flags, is_new=is_new, with_pytest=with_pytest)
         if not is_new:
             after = self.tables()
-            if "web" in self.settings["pasted"]:  # the pasted lines ask tests to apply a new migration
+            if self.settings["pasted"].keys() & {
+                "web",
+                "release",
+            }:  # these lines ask tests to apply a new migration
                 after["schema"] = {name: after["schema"].get(name) for name in before["schema"]}
             assert after == before, "tests have changed the developer's data"
         if "FG0945" in output:
@@ -273,14 +276,24 @@ class Developer:
         self.settings["pasted"] |= {entry["name"]: entry for entry in spec.get("services", ())}
         self.write({})
 
+    @property
+    def folder(self):
+        return self.series.rpartition("/")[0]
+
     def answer_questions(self):
-        folder = self.series.rpartition("/")[0]
+        folder = self.folder
         answers = {"seed": [], "assets": self.dice.choice((["."], ["ui"]))}
         if self.settings["has_job"]:
             answers["release"] = self.dice.choice((["."], [folder]))
         else:
             answers["web"] = [".", folder]
         self.settings["pasted"] |= {name: {"restartOnChange": paths} for name, paths in answers.items()}
+        self.write({})
+
+    def name_the_migrator(self):
+        name = "release" if self.settings["has_job"] else "web"
+        paths = self.settings["pasted"].get(name, {}).get("restartOnChange", ["."] * (name == "web"))
+        self.settings["pasted"][name] = {"restartOnChange": [*paths, self.folder]}
         self.write({})
 
     def decide_on_jobs(self, advice):
@@ -308,6 +321,8 @@ class Developer:
             commands.insert(0, re.search(r"service db, which `\S*praxis-forge ([^`]+)`", error)[1])
             if not self.settings["has_job"]:  # only the developer knows that the server migrates
                 commands.append("service restart web")
+        if "list the migrations' folder" in advice:
+            self.name_the_migrator()
         if not needs_reset:
             self.decide_on_jobs(advice)
         before = needs_reset or self.tables()
