@@ -23,7 +23,8 @@ from forge.embedded.process.guard import WAIT_S, Guarded
 from forge.embedded.process.hosts import Host, Names, service_names
 from forge.embedded.process.kernel import orphans
 from forge.embedded.process.lifecycle.execute import MAX_OUTPUT
-from forge.embedded.process.network.lab_network import Network, Role
+from forge.embedded.process.network.call_router import Role
+from forge.embedded.process.network.lab_network import Network
 from forge.embedded.process.network.reservation import Reservation
 from forge.embedded.process.spec import ProcessSpec, ProcessStatus, to_json
 from forge.embedded.process.supervisor import Supervisor, unknown_process

@@ -17,7 +17,8 @@ from forge.embedded.process.fork_client import Fork, ForkServer, find_server
 from forge.embedded.process.kernel import procfs
 from forge.embedded.process.lifecycle import execute, record, spawn
 from forge.embedded.process.lifecycle.supervised import ResolvedCommand, SupervisedProcess, resolve
-from forge.embedded.process.network.lab_network import Network, Role
+from forge.embedded.process.network.call_router import Role
+from forge.embedded.process.network.lab_network import Network
 from forge.embedded.process.spec import ProcessPhase, ProcessSpec, ProcessStatus
 from forge.embedded.process.surroundings import mounts
 from forge.errors import OperationFailed

@@ -1,59 +1,30 @@
 """Give the processes of one supervisor the network that containers would have.
 
-A seccomp filter (seccomp.py) passes their socket calls to this module. It gives each service or pod its own
-host name and ports (localhost.py), resolves the lab's names (udp_nat.py), and applies network faults between
-services (switch.py). Unlike a network namespace, this needs no privilege, and the machine's own network stays
-reachable.
+A seccomp filter (seccomp.py) passes their socket calls to call_router.py. It gives each service or pod its
+own host name and ports (localhost.py), resolves the lab's names (udp_nat.py), and applies network faults
+between services (switch.py). Unlike a network namespace, this needs no privilege, and the machine's own
+network stays reachable.
 """
 
-import asyncio
-import errno
-import os
-import select
-import socket
 from collections.abc import Callable
-from dataclasses import replace
-from enum import Enum, auto
-from functools import partial
 from itertools import chain
 
 from forge.embedded.process.faults.host_link import HostLink
 from forge.embedded.process.faults.switch import Switch
 from forge.embedded.process.guard import Guard
 from forge.embedded.process.hosts import Host, Names, host_of
-from forge.embedded.process.kernel import sockaddr
 from forge.embedded.process.kernel.sockaddr import Address
-from forge.embedded.process.kernel.socket_calls import SocketCall, why_unsupported
-from forge.embedded.process.listeners import Target, loopback_of
-from forge.embedded.process.network import machine_resolver
+from forge.embedded.process.kernel.socket_calls import why_unsupported
+from forge.embedded.process.network.call_router import CallRouter, Role
 from forge.embedded.process.network.localhost import Localhost
 from forge.embedded.process.network.outside import OutsideConnections
 from forge.embedded.process.network.pod_calls import PodCalls
 from forge.embedded.process.network.udp_nat import UdpNat
-from forge.embedded.process.relays.peer_relay import begin_connect, in_family
 from forge.embedded.process.spec import OPT_OUT, ProcessSpec
-from forge.probes.exemption import mark_as_lab
-from praxis_frozen import Frozen
-
-_TCP_CLOSE = 7
-
-
-class Role(Enum):
-    """The role of a process whose socket calls are intercepted: program, user's command or probe."""
-
-    PROGRAM = auto()
-    COMMAND = auto()
-    PROBE = auto()
-
-
-class _Caller(Frozen):
-    process: str
-    host: Host
-    role: Role
 
 
 class Network:
-    """Answers the intercepted socket calls of supervised processes.
+    """Tracks the supervised processes on the lab's network, and has their socket calls answered.
 
     Args:
         names: Returns the DNS names that a service or pod can look up.
@@ -74,7 +45,6 @@ class Network:
     ) -> None:
         self.guard = Guard()
         self._outside = OutsideConnections(self.guard, log)
-        self._loop = asyncio.get_running_loop()
         self._switch = switch
         self._pod_calls = pod_calls
         self._hosts: dict[str, Host] = {}  # by process name
@@ -84,9 +54,17 @@ class Network:
         self._localhost = Localhost(self._hosts, self._attached, self.host_link)
         self._nat = UdpNat(names)
         self._published: dict[str, list[Address]] = {}  # by process name
-        self._reached: dict[str, set[int]] = {}  # by process name, ports of the machine's own localhost
-        self._with_unseen_sockets: set[str] = set()
         self._unimpaired = HostLink()
+        self._router = CallRouter(
+            hosts=self._hosts,
+            is_published=self._is_published,
+            host_link=self.host_link,
+            localhost=self._localhost,
+            nat=self._nat,
+            outside=self._outside,
+            switch=switch,
+            pod_calls=pod_calls,
+        )
 
     def host_link(self, name: str) -> HostLink:
         """Return the `HostLink` that applies faults to the traffic between this machine and a process.
@@ -105,11 +83,11 @@ class Network:
         Returns None if the process is not running with the seccomp filter, or the kernel hides some of its
         sockets.
         """
-        if name not in self._attached or name in self._with_unseen_sockets:
+        if name not in self._attached or name in self._router.with_unseen_sockets:
             return None
         published = list(chain.from_iterable(self._published.values()))
         reached = []
-        for process, ports in self._reached.items():
+        for process, ports in self._router.reached.items():
             reached += [(process, port) for port in ports]
         fronts = [] if self._switch is None else self._switch.front_inodes()
         report = self._localhost.report(name) | {"published": published, "fronts": fronts, "reached": reached}
@@ -166,12 +144,12 @@ class Network:
 
         The listener is closed once all processes under its filter have exited.
         """
-        self._loop.add_reader(listener, self._on_ready, _Caller(name, self._hosts[name], role), listener)
+        self._router.serve(name, listener, role)
 
     def detach(self, name: str, *, has_completed: bool = False) -> None:
         """Note that a process has exited. It *has_completed* if it did so by itself, with 0."""
         self._attached.discard(name)
-        self._with_unseen_sockets.discard(name)
+        self._router.with_unseen_sockets.discard(name)
         self._localhost.on_exit(name)
         self._outside.on_exit(name, has_completed=has_completed)
         if self._switch is not None:
@@ -186,7 +164,7 @@ class Network:
         host = self._hosts.pop(name, None)
         self._filtered.discard(name)
         self._published.pop(name, None)
-        self._reached.pop(name, None)
+        self._router.reached.pop(name, None)
         self._localhost.forget(name)
         self.on_stop(name)
         self.guard.forget(name)
@@ -197,226 +175,9 @@ class Network:
         if self._pod_calls is not None:
             self._pod_calls.forget(name)
 
-    def _on_ready(self, caller: _Caller, listener: int) -> None:
-        events = _events(listener)
-        # The listener also becomes ready when its last process exits. Reading a call when none is waiting
-        # would block the whole supervisor.
-        if not events & select.POLLIN:
-            if events & select.POLLHUP:
-                self._loop.remove_reader(listener)
-                os.close(listener)
-            return
-        try:
-            call = SocketCall(listener)
-        except OSError:  # its thread was interrupted
-            return
-        self._handle(caller, call)
-
-    def _handle(self, caller: _Caller, call: SocketCall) -> None:
-        is_answered = False
-        try:
-            is_answered = self._answer(caller, call)
-        except OSError as error:
-            self._note_failure(caller, call, error)
-        finally:
-            if not is_answered:
-                call.proceed()
-
-    def _note_failure(self, caller: _Caller, call: SocketCall, error: OSError) -> None:
-        """Record that a process's traffic may bypass links and faults, because handling a call failed.
-
-        That applies if the kernel denied access or the supervisor ran out of resources. Other errors mean
-        that the call is invalid or its thread is gone, and are ignored.
-        """
-        if call.name == "bind" and isinstance(error, PermissionError):
-            self._with_unseen_sockets.add(caller.process)
-            self.guard.forget(caller.process)
-        if call.name not in ("connect", "sendto", "sendmsg", "sendmmsg"):
-            return
-        if isinstance(error, PermissionError):
-            self._note_unseen(caller, "the kernel does not let the supervisor inspect one of its processes")
-        elif error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EADDRINUSE):
-            self._note_unseen(caller, f"the supervisor could not relay it: {error.strerror}")
-
-    def _note_unseen(self, caller: _Caller, why: str) -> None:
-        if self._switch is not None:
-            self._switch.note_unseen(caller.process, why, is_command=caller.role is not Role.PROGRAM)
-
-    def _answer(self, caller: _Caller, call: SocketCall) -> bool:
-        """Handle an intercepted call. Returns False to leave it to the kernel."""
-        match call.name:
-            case "recvfrom" | "recvmsg":
-                return self._nat.receive(call)
-            case "sendto" | "sendmsg" | "sendmmsg":
-                return self._send(caller, call)
-            case "connect":
-                return self._connect(caller, call)
-            case "bind":
-                return self._bind(caller, call)
-            case "uname":
-                call.finish_uname(caller.host.hostname)
-                return True
-            case _:
-                return False
-
-    def _bind(self, caller: _Caller, call: SocketCall) -> bool:
-        wanted = call.address()
-        if wanted is None:
-            return False
-        with call.socket() as own:
-            self.host_link(caller.process).before_bind(own, wanted[1])
-            if loopback_of(wanted) is None:
-                if wanted[1]:
-                    self._localhost.note_socket(caller.process, own, wanted[1])
-                    self._note_bind(caller, own, wanted[1], has_succeeded=True)
-                return False
-            bind = self._localhost.bind if wanted[1] else self._localhost.bind_to_free_port
-            code = bind(caller.process, own, wanted)
-            self._note_bind(caller, own, wanted[1], has_succeeded=code == 0)
-        call.finish(code)
-        return True
-
-    def _note_bind(self, caller: _Caller, own: socket.socket, port: int, *, has_succeeded: bool) -> None:
-        # Clients bind port 0 too, so that does not show that a store is about to listen.
-        if port and own.type == socket.SOCK_STREAM and caller.role is Role.PROGRAM:
-            self.guard.on_bind(caller.process, port, has_succeeded=has_succeeded)
-
-    def _connect(self, caller: _Caller, call: SocketCall) -> bool:
-        wanted = call.address()
-        if wanted is None:
-            # nscd and systemd-resolved would look up names without the lab's name server. If their sockets
-            # seem absent, the C library sends DNS queries itself.
-            if call.path() not in machine_resolver.DAEMON_SOCKETS or not machine_resolver.asks_dns():
-                return False
-            call.finish(errno.ENOENT)
-            return True
-        with call.socket() as own:
-            if own.type != socket.SOCK_DGRAM and not _is_unconnected_stream(own):
-                return False
-            target = self._target(caller, own, wanted)
-            if own.type == socket.SOCK_STREAM:
-                if target is not None and self._keep_inside(caller, call, target):
-                    return True
-                self.host_link(caller.process).before_connect(own)
-                if loopback_of(wanted) or wanted[0].startswith("127."):
-                    mark_as_lab(own)
-            code = self._begin_connect(caller, own, wanted, target)
-            if code is None:
-                return False
-            # A blocking `connect` must not return before the handshake is over. Left to the kernel, the call
-            # only waits for the connection that has already begun.
-            if code == errno.EINPROGRESS and os.get_blocking(own.fileno()):
-                return False
-        call.finish(code)
-        return True
-
-    def _keep_inside(self, caller: _Caller, call: SocketCall, target: Target) -> bool:
-        """Hold or refuse a `connect` that must not reach an outside program. Returns False for any other."""
-        port = target.address[1]
-        loopback = loopback_of(target.address)
-        if loopback is None:
-            for service, host in self._hosts.items():
-                is_unbound = host.address == target.address[0] and not self._localhost.has_bound(
-                    service, port
-                )
-                if is_unbound and self._outside.is_intercepted(caller.process, service, target.address):
-                    call.finish(errno.ECONNREFUSED)
-                    return True
-            return False
-        is_relayed = any((loopback, port) in self._published[name] for name in self._attached)
-        if target.localhost_of or is_relayed:
-            return False
-        objection = self._outside.objection(caller.process, (loopback, port))
-        if objection is None:
-            return False
-        if objection.may_wait:
-            self._outside.hold(
-                caller.process, call, port, objection.service, partial(self._handle, caller, call)
-            )
-        else:
-            call.finish(errno.ECONNREFUSED)
-        return True
-
-    def _begin_connect(
-        self, caller: _Caller, own: socket.socket, wanted: Address, target: Target | None
-    ) -> int | None:
-        """Begin a connection and return its error number, or None to leave it to the kernel unchanged."""
-        if target is None:
-            return errno.ECONNREFUSED
-        if target.localhost_of is None and loopback_of(wanted) and own.type == socket.SOCK_STREAM:
-            return self._connect_to_machine(caller, own, wanted)
-        if self._pod_calls is not None and own.type == socket.SOCK_STREAM and wanted[0].startswith("127."):
-            self._pod_calls.note(caller.process, wanted[0])
-        code = None
-        if self._switch is not None:
-            code = self._switch.connect(caller.process, own, target, partial(self._note_unseen, caller))
-        if target.address == wanted:
-            return code
-        if code is None:
-            code = begin_connect(own, target.address)
-        if code == 0 and own.type == socket.SOCK_DGRAM:
-            self._nat.note_redirect(own, wanted, sockaddr.plain(own.getpeername()))
-        return code
-
-    def _connect_to_machine(self, caller: _Caller, own: socket.socket, wanted: Address) -> int:
-        """Begin a connection to the machine's own localhost, and return the error number.
-
-        Unless it is refused, which happens at once, the port is recorded as reached by the caller.
-        """
-        code = begin_connect(own, wanted)
-        if code in (0, errno.EINPROGRESS) and not _is_unconnected_stream(own):
-            self._reached.setdefault(caller.process, set()).add(wanted[1])
-            if self._switch is not None:
-                self._switch.note_bypass(caller.process, wanted[1])
-        return code
-
-    def _send(self, caller: _Caller, call: SocketCall) -> bool:
-        messages = call.messages()
-        if not any(message.to for message in messages):
-            return False
-        first = messages[0]
-        with call.socket() as own:
-            if own.type != socket.SOCK_DGRAM:
-                return False
-            to = first.to and self._redirect(caller, own, first.to)
-            messages[0] = replace(first, to=to)
-            if self._switch is not None and self._switch.send(caller.process, call, messages):
-                return True
-            data = call.payload(first) if to != first.to else None
-            if to is None or data is None:
-                return False
-            call.finish_first(own.sendto(data, socket.MSG_DONTWAIT, in_family(own, to)))
-        return True
-
-    def _redirect(self, caller: _Caller, own: socket.socket, wanted: Address) -> Address:
-        target = self._target(caller, own, wanted) or Target(wanted)
-        if target.address != wanted:
-            self._nat.note_redirect(own, wanted, target.address)
-        return target.address
-
-    def _target(self, caller: _Caller, own: socket.socket, wanted: Address) -> Target | None:
-        """Return where a connection or a datagram really goes, or None if a connection is refused."""
-        is_udp = own.type == socket.SOCK_DGRAM
-        name_server = self._nat.name_server(caller.host, own, wanted) if is_udp else None
-        if name_server is not None:
-            return Target(name_server)
-        if loopback_of(wanted) is None:
-            return Target(self._nat.way_out(caller.host, own, wanted) if is_udp else wanted)
-        target = self._localhost.target(caller.host, own, wanted, is_probe=caller.role is Role.PROBE)
-        return Target(wanted) if target is None and is_udp else target
+    def _is_published(self, address: Address) -> bool:
+        return any(address in self._published[name] for name in self._attached)
 
 
 def _why_unfiltered(spec: ProcessSpec) -> str:
     return f"it sets {OPT_OUT}" if spec.env.get(OPT_OUT) == "1" else why_unsupported()
-
-
-def _events(listener: int) -> int:
-    poll = select.poll()
-    poll.register(listener, select.POLLIN)
-    return next((events for _, events in poll.poll(0)), 0)
-
-
-def _is_unconnected_stream(own: socket.socket) -> bool:
-    if own.type != socket.SOCK_STREAM:
-        return False
-    return own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == _TCP_CLOSE
