@@ -117,6 +117,11 @@ class OldCode:
     def __bool__(self) -> bool:
         return any((self.servers, self.jobs, self.settings, self.unapplied, self.scripts, self.volumes))
 
+    @property
+    def _needs_reset(self) -> bool:
+        """Whether an edited script has run. That is unknown while a service that may apply it has not."""
+        return not set(self.scripts).issubset(chain(*self.unapplied.values()))
+
     def error(self, command: str, all_jobs: Collection[str], settings: EditSettings) -> Unhealthy:
         """Return the error FG0945. *command* is `test`, `sweep` or `drill`."""
         servers, jobs = dict(self.servers), dict(self.jobs)
@@ -153,14 +158,16 @@ class OldCode:
         steps += [f"run {' and '.join(runs)}"] if runs else []
         hint = " and ".join([*steps, f"{command} again"])
         flag = "with --accept-migrations" if command == "test" else f"after {_ACCEPT}"
-        if self.scripts:
+        if self._needs_reset:
             hint = f"reset the database that has this schema, or roll it back by hand. Then {hint} {flag}"
+        elif self.scripts:
+            hint = f"if the file has run, reset its database or roll it back. In any case, {hint} {flag}"
         hint += f", or pass --ignore-edits to {command} the lab as it is"
-        if self.scripts:
+        if self._needs_reset:
             hint += ". If the reset is done, or the file never ran, only --accept-migrations is needed"
-        elif has_unapplied_job:
+        elif has_unapplied_job and not self.scripts:
             hint += f". If the migrations have run already, {command} {flag}"
-        elif self.unapplied:
+        elif self.unapplied and not has_unapplied_job:
             hint += ". The service that applies migrations should list their folder under `restartOnChange`"
         if jobs or has_unapplied_job:
             hint += f". Otherwise, {HOW_TO_REPEAT}"
@@ -173,7 +180,7 @@ class OldCode:
         return hint
 
     def _data_lines(self) -> list[str]:
-        if not self.scripts:
+        if not self._needs_reset:
             return []
         lines = [f"  service {name}, which `praxis-forge down -v {name}` empties" for name in self.stores]
         lines += [f"  {name}, which only you can delete" for name in self.databases]

@@ -24,6 +24,7 @@ PROJECT = {"volumes": [".:/srv"]}
 JOB = {"job": True, "args": ["exit", "0"]}
 DB = {"volumes": ["rows:/data"]}
 RESET = "reset"
+RESET_IF_RUN = "reset if it has run"
 
 
 class Project(FakeLab):
@@ -84,6 +85,8 @@ class Project(FakeLab):
             self.refusal = error
             if error.hint.startswith("reset"):
                 return RESET
+            if error.hint.startswith("if the file has run"):
+                return RESET_IF_RUN
             asked = [f"ask {jobs}" for jobs in re.findall("list the files that (.*) must run", error.hint)]
             asked += ["who migrates"] if "list the migrations' folder" in error.hint else []
             advice = error.hint.partition(" test again")[0]

@@ -12,7 +12,7 @@ from forge.app.retention import Retention
 from forge.app.state_cleanup import APPLIED_SCRIPTS
 from forge.host import git_files
 from forge.testing.old_code import OldCodeGuard
-from tests.forge.app.edited_lab import DB, JOB, PROJECT, RESET, Project
+from tests.forge.app.edited_lab import DB, JOB, PROJECT, RESET, RESET_IF_RUN, Project
 from tests.forge.kit.compose import write_files
 
 pytestmark = pytest.mark.usefixtures("brief_uptime", "no_fsync")
@@ -233,7 +233,9 @@ def test_a_lab_of_stores_records_what_the_test_command_may_apply(project, servic
     assert project.test() == result
 
 
-@pytest.mark.parametrize(("has_started", "result"), [(True, RESET), (False, "ask migrate, who migrates")])
+@pytest.mark.parametrize(
+    ("has_started", "result"), [(True, RESET_IF_RUN), (False, "ask migrate, who migrates")]
+)
 def test_a_killed_up_has_recorded_a_migration_only_if_the_job_started(project, has_started, result):
     project.start(db=DB, migrate=MIGRATE)
     project.edit("migrations/0002.sql")
@@ -270,7 +272,7 @@ def test_the_flag_accepts_a_migration_that_was_applied_by_hand(project):
 @pytest.mark.parametrize(
     ("job", "results"),
     [
-        ({"restartOnChange": []}, (RESET, "who migrates")),
+        ({"restartOnChange": []}, (RESET_IF_RUN, "who migrates")),
         ({"restartOnChange": ["."]}, (RESET, "setup")),
         ({"restartOnChange": ["migrations"]}, ("setup", "")),
         ({"autoStart": False}, (RESET, "")),
@@ -282,7 +284,10 @@ def test_a_server_may_have_applied_a_migration_unless_a_job_lists_the_folder(pro
     project.edit("migrations/0002.sql")
     project.start_again("web")
     project.edit("migrations/0002.sql", "again")
-    assert (project.test(), project.test(accepts_migrations=True)) == results
+    assert project.test() == results[0]
+    if results[0] == RESET_IF_RUN:
+        assert not project.refusal.detail, "the error offers to delete data"
+    assert project.test(accepts_migrations=True) == results[1]
 
 
 @pytest.mark.parametrize("job", [{"job": True}, {"job": None}], ids=["declared", "undeclared"])

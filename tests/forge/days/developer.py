@@ -29,6 +29,7 @@ from tests.forge.kit import user_pytest
 from tests.forge.kit.compose import write_files
 
 RESET = "help: reset the database"
+RESET_IF_RUN = "help: if the file has run"
 
 _client = {}
 exec(shop.CLIENT, _client)
@@ -249,7 +250,7 @@ class Developer:
         if "FG0945" in output:
             assert not is_new, "a fresh lab is refused"
             assert self.may_stop, "an edit of a test or a document stops tests"
-            if RESET in output:
+            if RESET in output or RESET_IF_RUN in output:
                 ran = self.seen_by_up.union(before["schema"].items())
                 assert any(self.read(name) != text for name, text in ran), "a reset is asked for in vain"
             # A developer who pastes the settings tries again at once, and may then be told of a command.
@@ -312,16 +313,23 @@ class Developer:
         """Run the commands of an error, and return the flags with which it says to test again."""
         advice = re.search(r"help: (.*?)test again", error)[1]
         commands = re.findall(r"`\S*praxis-forge ([^`]+)`", advice)
-        needs_reset = RESET in error
+        needs_flag = RESET in error or RESET_IF_RUN in error
+        has_run = needs_flag and any(
+            self.read(name) != text for name, text in self.tables()["schema"].items()
+        )
+        needs_reset = RESET in error or has_run
         is_whole = needs_reset and self.dice.random() < 0.3
         if is_whole:
             commands = ["down -v --timeout=0", "up --wait"] if self.lab is Lab.OWN else ["down --timeout=0"]
             self.lab = Lab.OWN if self.lab is Lab.OWN else Lab.DOWN
         elif needs_reset:
-            commands.insert(0, re.search(r"service db, which `\S*praxis-forge ([^`]+)`", error)[1])
+            printed = re.search(r"service db, which `\S*praxis-forge ([^`]+)`", error)
+            commands.insert(0, printed[1] if RESET in error else "down -v db")
             if not self.settings["has_job"]:  # only the developer knows that the server migrates
                 commands.append("service restart web")
         if "list the migrations' folder" in advice:
+            if re.search(r"tests/\d+\.sql", error):  # which is no migration
+                self.settings["ignored"] = ["/tests", "/README.md"]
             self.name_the_migrator()
         if not needs_reset:
             self.decide_on_jobs(advice)
@@ -335,4 +343,4 @@ class Developer:
             )
         if needs_reset and self.lab is Lab.OWN:
             self.rows = []
-        return ("--accept-migrations",) if needs_reset and not is_whole else ()
+        return ("--accept-migrations",) if needs_flag and not is_whole else ()
