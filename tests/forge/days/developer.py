@@ -285,15 +285,19 @@ class Developer:
         folder = self.folder
         answers = {"seed": [], "assets": self.dice.choice((["."], ["ui"]))}
         if self.settings["has_job"]:
-            answers["release"] = self.dice.choice((["."], [folder]))
+            paths = self.dice.choice((["."], [folder]))
+            answers["release"] = sorted({*paths, *self.listed("release")})
         else:
             answers["web"] = [".", folder]
         self.settings["pasted"] |= {name: {"restartOnChange": paths} for name, paths in answers.items()}
         self.write({})
 
+    def listed(self, service):
+        return self.settings["pasted"].get(service, {}).get("restartOnChange", [])
+
     def name_the_migrator(self):
         name = "release" if self.settings["has_job"] else "web"
-        paths = self.settings["pasted"].get(name, {}).get("restartOnChange", ["."] * (name == "web"))
+        paths = ["."] if name == "web" else self.listed(name)
         self.settings["pasted"][name] = {"restartOnChange": [*paths, self.folder]}
         self.write({})
 
