@@ -39,7 +39,7 @@ class Scope(Enum):
 
     MOUNT = auto()  # all but an editor's swap files
     SOURCES = auto()  # nor untracked by-products, ignored folders, or ignored files that are no code
-    PROJECT = auto()  # nor other repositories or, outside git, hidden folders
+    PROJECT = auto()  # nor other repositories or, outside git, the home folder's hidden folders
 
 
 def list_files(top: Path, scope: Scope, state_dir: Path) -> Listing:
@@ -83,6 +83,7 @@ def walk(top: Path, scope: Scope, state_dir: Path) -> Iterator[tuple[str, GitSta
     skipped = {str(state_dir), *(git_files.ignored_paths(top) if is_in_git else ())} - {str(top)}
     is_left_out = is_editor_file if scope is Scope.MOUNT else is_written_by_programs
     rules_in: dict[str, _IgnoreRules] = {}
+    home = Path.home().resolve()
     for folder, folders, files in os.walk(top):
         rules = rules_in.get(folder.rpartition("/")[0], ())
         if scope is not Scope.MOUNT and any(marker[1:] in files for marker in _MARKERS):
@@ -90,7 +91,7 @@ def walk(top: Path, scope: Scope, state_dir: Path) -> Iterator[tuple[str, GitSta
             continue
         if scope is not Scope.MOUNT and not is_in_git:
             rules = rules_in[folder] = (*rules, *_ignore_rules(folder)) if ".gitignore" in files else rules
-        if scope is Scope.PROJECT:
+        if scope is Scope.PROJECT and Path(folder) == home:  # ~/.ssh and ~/.cargo belong to no project
             folders[:] = [name for name in folders if not name.startswith(".")]
         folders[:] = [name for name in folders if not is_left_out(name) and f"{folder}/{name}" not in skipped]
         folders[:] = [name for name in folders if not _is_ignored(f"{folder}/{name}/", rules)]

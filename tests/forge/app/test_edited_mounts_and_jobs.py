@@ -40,6 +40,16 @@ def test_an_edit_in_a_servers_mount(project, mount, name, stops):
     assert project.test() == ("service restart web" if stops else "")
 
 
+@pytest.mark.parametrize("is_home", [False, True])
+def test_a_hidden_folder_counts_outside_git_unless_it_is_in_the_home_folder(project, monkeypatch, is_home):
+    if is_home:
+        monkeypatch.setenv("HOME", str(project.folder))
+    write_files(project.folder, {".streamlit/config.toml": "first"})
+    project.start(web=PROJECT)
+    project.edit(".streamlit/config.toml")
+    assert project.test() == ("" if is_home else "service restart web")
+
+
 @pytest.mark.parametrize(
     ("name", "stops"), [("nginx.conf", True), ("tests/nginx/site.conf", True), ("data/nodes.yaml", False)]
 )
