@@ -15,7 +15,8 @@ from edge.filters.api_key_auth.options import ApiKey, KeyFile
 from edge.filters.secret_reader import FilterConfigError, SecretReader
 from grid.contract.text import text_of
 
-_MAX_REVOKED_BYTES = 64 * 1024 * 1024  # a million keys
+_REVOKED_LINE = re.compile(r"[0-9a-f]{64}")
+_MAX_LINES_BYTES = 64 * 1024 * 1024  # a million revoked keys
 _MAX_LINKS = 40  # as many as Linux follows
 
 
@@ -74,11 +75,23 @@ def read_revoked(keys_file: Path | str, reader: SecretReader) -> set[str]:
 
     The set is empty if there is no such list. Raises FilterConfigError if the list is unreadable or invalid.
     """
-    file = revocations_file(keys_file)
+    lines = read_lines(revocations_file(keys_file), _REVOKED_LINE, reader, "must be a key's SHA-256")
+    return {found[0] for found in lines}
+
+
+def read_lines(file: Path, line: re.Pattern[str], reader: SecretReader, advice: str) -> list[re.Match[str]]:
+    """Parse a file beside the key file that has one record on each *line*. A missing file has none.
+
+    Raises FilterConfigError, which has the number of an invalid line and then *advice*, but never its text.
+    """
     if not os.path.lexists(file):
-        return set()
-    text = text_of(reader.read(str(file), "file", limit=_MAX_REVOKED_BYTES), "replace")
-    for number, line in enumerate(text.splitlines(), 1):
-        if not re.fullmatch(r"([0-9a-f]{64})?", line.strip()):
-            raise FilterConfigError(f"{file} is invalid: line {number} must be a key's SHA-256", "file")
-    return set(text.split())
+        return []
+    records = []
+    text = text_of(reader.read(str(file), "file", limit=_MAX_LINES_BYTES), "replace")
+    for number, each in enumerate(text.splitlines(), 1):
+        found = line.fullmatch(" ".join(each.split()))
+        if found:
+            records.append(found)
+        elif each.strip():
+            raise FilterConfigError(f"{file} is invalid: line {number} {advice}", "file")
+    return records

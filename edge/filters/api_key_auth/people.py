@@ -4,21 +4,18 @@
 is a file of its own, because a key file may hold only the fields that every release knows.
 """
 
-import os
 import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from edge.filters.api_key_auth.key_file import file_beside
-from edge.filters.secret_reader import FilterConfigError, SecretReader
-from grid.contract.text import text_of
+from edge.filters.api_key_auth.key_file import file_beside, read_lines
+from edge.filters.secret_reader import SecretReader
 
 HEADER_NAME: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
-_LINE: Final = re.compile(rf"([0-9a-f]{{64}})\s+({HEADER_NAME.pattern})")
+_LINE: Final = re.compile(rf"([0-9a-f]{{64}}) ({HEADER_NAME.pattern})")
 _PERSON: Final = re.compile(rb"[a-z0-9._@+'=#%&~-]{1,128}")
 _MAX_TENANT: Final = 192
-_MAX_BYTES: Final = 8 * 1024 * 1024
 
 
 def users_file(keys_file: Path | str) -> Path:
@@ -27,19 +24,8 @@ def users_file(keys_file: Path | str) -> Path:
 
 def read_user_headers(keys_file: Path | str, reader: SecretReader) -> dict[str, str]:
     """Return the header that names the person, by the SHA-256 of each such key. Raises FilterConfigError."""
-    file = users_file(keys_file)
-    if not os.path.lexists(file):
-        return {}
-    headers = {}
-    text = text_of(reader.read(str(file), "file", limit=_MAX_BYTES), "replace")
-    for number, line in enumerate(text.splitlines(), 1):
-        found = _LINE.fullmatch(line.strip())
-        if found:
-            headers[found[1]] = found[2]
-        elif line.strip():
-            why = f"{file} is invalid: line {number} must be a key's SHA-256 and a header's name"
-            raise FilterConfigError(why, "file")
-    return headers
+    lines = read_lines(users_file(keys_file), _LINE, reader, "must be a key's SHA-256 and a header's name")
+    return {found[1]: found[2] for found in lines}
 
 
 def render_user_headers(headers: Mapping[str, str]) -> bytes:

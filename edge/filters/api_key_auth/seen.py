@@ -11,13 +11,11 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from edge.filters.api_key_auth.key_file import file_beside
+from edge.filters.api_key_auth.key_file import file_beside, read_lines
 from edge.filters.api_key_auth.options import ApiKey
-from edge.filters.secret_reader import FilterConfigError, SecretReader
-from grid.contract.text import text_of
+from edge.filters.secret_reader import SecretReader
 
 _LINE: Final = re.compile(r"([0-9a-f]{64}) ([!-~]{1,128}) (shared|imported|dropped)")
-_MAX_BYTES: Final = 64 * 1024 * 1024
 
 
 class Origin(StrEnum):
@@ -42,19 +40,11 @@ def read_seen(keys_file: Path | str) -> dict[str, SeenKey]:
 
     A key file that is lost has removed no key on purpose, so the result is then empty.
     """
-    file = seen_file(keys_file)
-    if not os.path.lexists(file) or not os.path.lexists(keys_file):
+    if not os.path.lexists(keys_file):
         return {}
-    seen = {}
-    text = text_of(SecretReader().read(str(file), "file", limit=_MAX_BYTES), "replace")
-    for number, line in enumerate(text.splitlines(), 1):
-        found = _LINE.fullmatch(line.strip())
-        if found:
-            seen[found[1]] = SeenKey(found[2], Origin(found[3]))
-        elif line.strip():
-            why = f"{file} is damaged at line {number}: delete it, which brings back the keys removed by hand"
-            raise FilterConfigError(why, "file")
-    return seen
+    advice = "is damaged. Delete the file, which brings back the keys removed by hand"
+    lines = read_lines(seen_file(keys_file), _LINE, SecretReader(), advice)
+    return {found[1]: SeenKey(found[2], Origin(found[3])) for found in lines}
 
 
 def render_seen(seen: Mapping[str, SeenKey]) -> bytes:
