@@ -42,7 +42,7 @@ class ServerView(Protocol):
         """Return the number of open connections per listener; empty if none is listening."""
 
     def lacks_shared_state(self) -> bool:
-        """Return whether a new gateway is still waiting for the keys or the spend from its store."""
+        """Return whether the gateway has yet to load the keys, default limits or spend from its store."""
 
     @property
     def overload_reason(self) -> str | None:

@@ -74,11 +74,33 @@ class Limits(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 NO_LIMITS: Final = Limits()
 
 
+class Suspension(msgspec.Struct, frozen=True):
+    """The tenants for whom one setting has become stricter. `NAME/` stands for all people behind a key.
+
+    Attributes:
+        tenants: Those who are named.
+        all_but: If the default has become stricter, those whom it does not cover. Otherwise None.
+    """
+
+    tenants: frozenset[str]
+    all_but: frozenset[str] | None = None
+
+    def covers(self, tenant: str, key_tenant: str | None) -> bool:
+        """Return whether *tenant* is suspended. *key_tenant* is the key's, for a person behind one."""
+
+        def is_among(names: frozenset[str]) -> bool:
+            is_named_by_key = key_tenant is not None and f"{key_tenant}/" in names
+            return is_named_by_key or entry_name(names, tenant) is not None
+
+        return is_among(self.tenants) or (self.all_but is not None and not is_among(self.all_but))
+
+
 def read_setting(name: str, default: Value, tenants: Mapping[str, Value]) -> Setting:
-    """Return a setting from a filter's options. An address with capitals also gets a lower-case entry."""
+    """Return a setting from a filter's options. A person with capitals also gets a lower-case entry."""
     entries = dict(tenants)
     for tenant, value in tenants.items():
-        folded = limited_name(tenant)
+        key_tenant, slash, person = tenant.partition("/")  # people behind a key are always in lower case
+        folded = limited_name(key_tenant + slash + person.lower())
         if folded not in tenants:
             entries[folded] = strictest(name, entries.get(folded), value)
     return Setting(default, entries)

@@ -1,14 +1,13 @@
 """Refuse the tenants whose new limits a gateway cannot load, because its configuration is rejected."""
 
 from edge.chain import Exchange, Response, refuse
-from grid.contract.names import entry_name
+from edge.config.limits import Suspension
 
 _WHY = "This gateway cannot load your new limits until its operator fixes its configuration."
 
 
-def refuse_if_suspended(exchange: Exchange, suspended: set[str]) -> Response | None:
-    """Return a 503 if the request's tenant is *suspended*. `NAME/` stands for all people behind a key."""
-    is_suspended = entry_name(suspended, exchange.tenant or "") is not None
-    if exchange.key_tenant is not None and f"{exchange.key_tenant}/" in suspended:
-        is_suspended = True
-    return refuse(exchange, 503, "auth_unavailable", _WHY, retry_after_s=5) if is_suspended else None
+def refuse_if_suspended(exchange: Exchange, suspended: list[Suspension]) -> Response | None:
+    """Return a 503 if the request's tenant is *suspended*."""
+    if any(each.covers(exchange.tenant or "", exchange.key_tenant) for each in suspended):
+        return refuse(exchange, 503, "auth_unavailable", _WHY, retry_after_s=5)
+    return None

@@ -10,6 +10,7 @@ from edge.config.limits import (
     REGIONS,
     Limits,
     Setting,
+    Suspension,
     Value,
     quota_setting,
     strictest,
@@ -57,25 +58,37 @@ def for_listener(inherited: Limits, listener: Limits, own: Limits) -> Limits:
     return _with_quotas(settings, inherited.quotas)
 
 
-def narrowed_tenants(own: Limits, before: Limits, after: Limits) -> set[str]:
-    """Return the tenants whom the inherited limits *after* restrict more than *own* and those from *before*.
-
-    A key's regions, egress rule and grants cover the people behind it, who are returned as `NAME/`.
-    """
+def suspensions(own: Limits, before: Limits, after: Limits) -> list[Suspension]:
+    """Return whom the inherited limits *after* restrict more than *own* and those from *before*."""
     in_force = combine([own, before])
-    narrowed = set()
+    found = []
     for name, new in after.settings.items():
-        old = in_force.get(name)
-        covers_people = name in (REGIONS, EGRESS, MODELS)
-        for tenant, limit in new.tenants.items():
-            if limit is None or limit == before.get(name).tenants.get(tenant):
-                continue
-            allowed = old.of_person(name, tenant) if covers_people and "/" in tenant else old.of(tenant)
-            if strictest(name, allowed, limit) != allowed:
-                narrowed.add(tenant)
-                if covers_people:
-                    narrowed.add(f"{tenant}/")
-    return narrowed
+        suspension = _suspension(name, in_force.get(name), before.get(name), new)
+        if suspension.tenants or suspension.all_but is not None:
+            found.append(suspension)
+    return found
+
+
+def _suspension(name: str, in_force: Setting, before: Setting, after: Setting) -> Suspension:
+    covers_people = name in (REGIONS, EGRESS, MODELS)
+
+    def limit_of(setting: Setting, tenant: str) -> Value:
+        return setting.of_person(name, tenant) if covers_people and "/" in tenant else setting.of(tenant)
+
+    def with_people(tenants: list[str]) -> frozenset[str]:
+        people = [f"{tenant}/" for tenant in tenants] if covers_people else []
+        return frozenset(tenants + people)
+
+    def is_stricter(allowed: Value, old: Value, new: Value) -> bool:
+        return new != old and strictest(name, allowed, new) != allowed
+
+    narrowed = []
+    for tenant in before.tenants | after.tenants:  # losing an entry can narrow a tenant too
+        if is_stricter(limit_of(in_force, tenant), limit_of(before, tenant), limit_of(after, tenant)):
+            narrowed.append(tenant)
+    if is_stricter(in_force.default, before.default, after.default):
+        return Suspension(with_people(narrowed), all_but=with_people(list(after.tenants)))
+    return Suspension(with_people(narrowed))
 
 
 def without_defaults(own: Limits, own_defaults: Collection[str]) -> Limits:

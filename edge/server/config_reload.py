@@ -14,6 +14,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from edge.config.limits import Suspension
 from edge.config.problems import ConfigRejected
 from edge.filters.secret_reader import FilterConfigError
 from edge.folder_watch import watch_folders
@@ -69,8 +70,8 @@ class ConfigReloader:
     last_rejection: str | None = None
     requested: asyncio.Event = field(default_factory=asyncio.Event)
     on_revoke: Callable[[dict[str, set[bytes]]], None] | None = None
-    on_suspend: Callable[[dict[str, set[str]]], None] | None = None
-    _suspended: dict[str, set[str]] = field(default_factory=dict)
+    on_suspend: Callable[[dict[str, list[Suspension]]], None] | None = None
+    _suspended: dict[str, list[Suspension]] = field(default_factory=dict)
     _rejected: RejectedReload = field(default_factory=RejectedReload)
     _has_revoked: bool = False  # then even the original files need a rebuild, to restore keys and tenants
     _deleted: frozenset[Path] = frozenset()

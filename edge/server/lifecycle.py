@@ -30,6 +30,7 @@ from edge.server.owner_keeper import OwnerKeeper
 from edge.server.quota_restore import restore_quotas
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.service import ChainService, OverloadState
+from edge.server.tenant_suspension import lacks_a_default
 from edge.server.usage_saver import UsageSaver, restore_usage
 from edge.shared_memory import SharedMemory, SharedTable
 from edge.tls import ListenerTls, TlsConfigError
@@ -93,7 +94,8 @@ class Server:
         )
 
     def lacks_shared_state(self) -> bool:
-        return self._usage_saver.lacks_shared_spend or self._key_sync.lacks_shared_keys(self.config)
+        lacks_keys = self._key_sync.lacks_shared_keys(self.config)
+        return self._usage_saver.lacks_shared_spend or lacks_keys or lacks_a_default(self.config)
 
     @property
     def has_lost_usage(self) -> bool:

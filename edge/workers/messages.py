@@ -4,6 +4,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from edge.config.limits import Suspension
 from edge.money.usage_ledger import Totals
 from edge.shared_memory import Region
 from grid.contract.status import GatewayStatus
@@ -33,7 +34,7 @@ class Revoke(Struct, tag=True):
 class Suspend(Struct, tag=True):
     """Tells a worker to refuse exactly these tenants, given by listener."""
 
-    tenants: dict[str, set[str]]
+    tenants: dict[str, list[Suspension]]
 
 
 class OfferOverlay(Struct, tag=True):

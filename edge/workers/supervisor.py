@@ -19,6 +19,7 @@ from pathlib import Path
 from edge.admin import endpoints
 from edge.admin.readiness import overlay_files
 from edge.clusters.freeze_monitor import activity_tables
+from edge.config.limits import Suspension
 from edge.overlay_reload import OverlayFile, count_reload, watch_overlays
 from edge.routing.overlay_store import ReloadOutcome
 from edge.server.config_reload import ConfigReloader, WorkersDisagree
@@ -227,7 +228,7 @@ class Supervisor:
     def _revoke(self, keys: dict[str, set[bytes]]) -> None:
         self.pool.send(messages.Revoke(keys))
 
-    def _suspend(self, tenants: dict[str, set[str]]) -> None:
+    def _suspend(self, tenants: dict[str, list[Suspension]]) -> None:
         self.pool.send(messages.Suspend(tenants))
 
     def _offer_overlay(self, file: OverlayFile, now: float) -> ReloadOutcome:

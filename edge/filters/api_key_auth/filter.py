@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits, refuse
+from edge.config.limits import Suspension
 from edge.filters.api_key_auth.key_file import parse_keys, read_revoked, revocations_file
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, FailureLimit, Options
 from edge.filters.api_key_auth.people import person_tenant, read_user_headers, users_file
@@ -71,7 +72,7 @@ class ApiKeyAuth(_FilterMetadata):
     file: str | None = None
     user_headers: dict[bytes, bytes] = field(default_factory=dict)
     known: dict[bytes, tuple[str, bytes, bytes]] = field(default_factory=dict)
-    suspended: set[str] = field(default_factory=set)
+    suspended: list[Suspension] = field(default_factory=list)
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ApiKeyAuth:

@@ -11,6 +11,7 @@ from typing import ClassVar, Final
 
 from edge.chain import WAIT, Exchange, Response, Traits, refuse
 from edge.config.jwt import IssuerOptions
+from edge.config.limits import Suspension
 from edge.filters.context import FilterContext
 from edge.filters.jwt_auth.keys import MAX_BYTES, SigningKeys, read_key_set
 from edge.filters.jwt_auth.options import Options
@@ -56,7 +57,7 @@ class JwtAuth(_FilterMetadata):
     verified: dict[bytes, Accepted] = field(default_factory=dict)
     retried: dict[Exchange, bool] = field(default_factory=dict)
     explained: set[str] = field(default_factory=set)
-    suspended: set[str] = field(default_factory=set)
+    suspended: list[Suspension] = field(default_factory=list)
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> JwtAuth:

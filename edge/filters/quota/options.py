@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from edge.config.limits import QUOTA_UNITS, Setting, Value, quota_setting
+from edge.config.limits import QUOTA_UNITS, Setting, Value, quota_setting, read_setting
 from edge.config.spending import Price
 from edge.config.strict import StrictModel, rule
 from grid.contract.names import limited_name
@@ -59,7 +59,8 @@ class Options(StrictModel):
             for tenant, given in self.tenants.items():
                 if unit in given.model_fields_set:
                     tenants[limited_name(tenant)] = getattr(given, unit)
-            settings[quota_setting(unit, self.window_secs)] = Setting(getattr(self.default, unit), tenants)
+            name = quota_setting(unit, self.window_secs)
+            settings[name] = read_setting(name, getattr(self.default, unit), tenants)
         return settings
 
     def _check_effect(self) -> None:

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from edge.config.expand import FilePath
-from edge.config.limits import NO_LIMITS, Limits, Setting, Value
+from edge.config.limits import NO_LIMITS, Limits, Setting, Value, read_setting
 from edge.config.spending import Billing, Budgets, Caps, Spending
 from edge.config.strict import StrictModel, rule
 from edge.config.values import Name
@@ -110,7 +110,7 @@ class Options(StrictModel):
         for name, budgets in (("usd_per_day", self.usd_per_day), ("usd_per_month", self.usd_per_month)):
             tenants: dict[str, Value] = dict(budgets or {})
             default = tenants.pop("default", None)
-            settings[name] = Setting(default, tenants)
+            settings[name] = read_setting(name, default, tenants)
         return settings
 
     @rule

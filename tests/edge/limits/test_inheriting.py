@@ -231,11 +231,24 @@ async def test_a_rejected_file_lets_nobody_past_a_new_entry(service, capfd):
     edit_route(first, tenant_regions=regions)
     assert await ask(new, "anyone") == [503]
 
+    edit_route(second, typo=1)
+    edit_route(first, tenant_regions=regions | {"free": ["us"]}, default_regions=["eu"])
+    assert await ask(webui, "other") + await statuses(second) == [503, 503, 503, 503]
+    assert "store_unread" in (await second.admin("/readyz")).text
+    edit_route(second)
+    assert await ask(webui, "other") + await statuses(second) == [503, 503, 503, 200]
+    assert (await second.admin("/readyz")).status_code == 200
+
 
 async def test_each_person_behind_a_key_has_a_budget_and_the_keys_restrictions(service, capfd):
-    budgets = {"usd_per_month": {"default": 1, "webui/boss@example.com": 2}}
+    budgets = {"usd_per_month": {"default": 1, "webui/boss@example.com": 2, "webui/Intern": 0}}
     capped = USAGE | {"upstreams": [USAGE["upstreams"][0] | {"spending": PRICE | {"usd_per_month": 100}}]}
-    regions = {"eu-chat": ["eu"], "webui/eu@example.com": ["eu"], "eu-chat/boss@example.com": ["us"]}
+    regions = {
+        "webui/Guest": ["eu"],
+        "eu-chat": ["eu"],
+        "webui/eu@example.com": ["eu"],
+        "eu-chat/boss@example.com": ["us"],
+    }
     first = await service.start("first", route(tenant_regions=regions), capped | budgets)
     second = await service.start("second", route(), USAGE)
     assert await command(second, "key", "create", "webui", "--users-from", HEADER) == 1
@@ -261,5 +274,6 @@ async def test_each_person_behind_a_key_has_a_budget_and_the_keys_restrictions(s
         "",
     ]
     assert [await ask(person) for person in people] == [200, 429, 200, 429, 200, 200, 429, 503, 400, 400]
+    assert [await ask(person) for person in ("Intern", "Guest")] == [429, 503]
     assert [await ask(person, "eu-chat") for person in ("bob@example.com", "boss@example.com")] == [503, 503]
     assert not any("example.com" in repr(request) for request in service.api.received)

@@ -12,7 +12,7 @@ from edge.filters.model_authorization.options import Options as GrantOptions
 from edge.keys.shared_limits import Author, SharedLimits
 from edge.limits import documents
 from edge.limits.documents import Known
-from edge.limits.rules import combine
+from edge.limits.rules import combine, inherit, suspensions
 from edge.limits.standing import find_standing
 
 PATTERNS = st.lists(st.text("ab*", min_size=1, max_size=5), max_size=2).map(tuple)
@@ -84,3 +84,30 @@ def test_a_process_with_an_older_file_publishes_nothing(tmp_path):
         process.merge([])
     (document,) = draining.known.documents.values()
     assert (document.gateway, document.counter, document.limits) == (successor.own_id, 2, budget(20))
+
+
+def regions(default=None, **tenants):
+    return Limits({"regions": Setting(default, tenants)})
+
+
+@pytest.mark.parametrize(
+    ("own", "before", "after", "suspended"),
+    [
+        pytest.param(NO_LIMITS, NO_LIMITS, budget(5), {"anna", "bob", "ui/eve"}, id="a new default"),
+        pytest.param(NO_LIMITS, budget(9, anna=None), budget(5, anna=None), {"bob", "ui/eve"}, id="a lower default"),
+        pytest.param(NO_LIMITS, budget(5), budget(9), set(), id="a higher default"),
+        pytest.param(budget(9), NO_LIMITS, budget(5), set(), id="the own default wins"),
+        pytest.param(budget(anna=9), NO_LIMITS, budget(5), {"bob", "ui/eve"}, id="the own entry wins"),
+        pytest.param(NO_LIMITS, budget(5, anna=9), budget(5), {"anna"}, id="an entry is removed"),
+        pytest.param(budget(9), budget(anna=5), NO_LIMITS, set(), id="a strict entry is removed"),
+        pytest.param(NO_LIMITS, NO_LIMITS, budget(ui=5), set(), id="a key's budget is not its people's"),
+        pytest.param(NO_LIMITS, NO_LIMITS, regions(ui=("eu",)), {"ui/eve"}, id="a key's regions are"),
+        pytest.param(regions(ui=("us",)), NO_LIMITS, regions(("eu",)), {"anna", "bob"}, id="and spare them a default"),
+    ],
+)  # fmt: skip
+def test_who_is_suspended_if_a_peers_edit_cannot_be_loaded(own, before, after, suspended):
+    found = suspensions(own, inherit(own, [before]), inherit(own, [after]))
+    tenants = {"anna": None, "bob": None, "ui/eve": "ui"}
+    assert {
+        name for name, key in tenants.items() if any(each.covers(name, key) for each in found)
+    } == suspended
