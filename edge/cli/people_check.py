@@ -1,11 +1,12 @@
 """Refuse `key create --users-from` while invented names could spend without end."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from pydantic import ValidationError
 
+from edge.clusters.topology import read_topologies
 from edge.config.limits import NO_LIMITS
 from edge.config.load import load_partial
 from edge.config.problems import ConfigRejected
@@ -16,6 +17,8 @@ from edge.filters.usage.options import Options, read_budgets
 from edge.keys.key_store import KeysUnchanged
 from edge.limits.documents import Known
 from edge.server.shared_state import read_standing, shared_key_file
+from grid.contract.names import site_cluster
+from grid.contract.topology import Upstream
 
 _WHY = (
     "no key was created: whoever has it could invent names, and each would get a budget. "
@@ -24,16 +27,14 @@ _WHY = (
 
 
 def require_caps(config: Path) -> None:
-    """Raise KeysUnchanged if a paid upstream in *config* is under a budget, and has no cap.
-
-    A grid's providers are left out. Each must already have a cap, or say that it is unlimited.
-    """
+    """Raise KeysUnchanged if a paid upstream of *config* is under a budget, and has no cap."""
     lines = []
     try:
         loaded = load_partial(config, os.environ)
         keys_file, inherited = shared_key_file(loaded), NO_LIMITS
         if keys_file is not None:
             inherited = read_standing(loaded, keys_file, SecretReader(), Known()).inherited
+        upstreams = read_topologies(loaded, {}).upstreams().values()
         for index, chain in enumerate(loaded.gateway.filter_chains):
             for at, entry in enumerate(chain.filters):
                 if entry.filter != "usage":
@@ -46,11 +47,28 @@ def require_caps(config: Path) -> None:
                     lines.append(
                         str(loaded.document.problem(("filter_chains", index, "filters", at, *path), why))
                     )
+                lines += _uncapped_in_grid(options, upstreams)
     except ConfigRejected, ValidationError, FilterConfigError:
         why = f"no key was created, because the caps in {config} cannot be read: check it with -t"
         raise KeysUnchanged(why) from None
     if lines:
         raise KeysUnchanged("\n".join([_WHY, *lines]))
+
+
+def _uncapped_in_grid(options: Options, upstreams: Iterable[Upstream]) -> Iterator[str]:
+    """Yield the line to add for each paid API of a grid that has no cap, and no entry in *options*."""
+    stated = {(each.cluster, each.model) for each in options.upstreams}
+    for upstream in upstreams:
+        clusters = (upstream.name, site_cluster(upstream.site))
+        for prices in upstream.prices:
+            is_stated = prices.model in options.paid or any(
+                (each, prices.model) in stated for each in clusters
+            )
+            if prices.is_uncapped and not (prices.is_free or is_stated):
+                yield (
+                    f"{prices.model} at the cluster {upstream.name}: set `spending: {{usdPerMonth: 100}}` "
+                    "in its InferenceProvider, without `unlimited`"
+                )
 
 
 def _without_cap(options: Options) -> Iterator[tuple[str, ConfigPath]]:

@@ -25,6 +25,7 @@ class Prices(Struct, frozen=True, omit_defaults=True):
         is_regional: True at a regional host of OpenAI, where listed rates may be higher.
         is_regional_vertex: The same at Vertex. It is a field of its own, because 0.15.0 applies OpenAI's
             markup to every model that has `is_regional`.
+        is_uncapped: True at a paid API whose `spending` has no cap.
     """
 
     model: _Name
@@ -38,6 +39,7 @@ class Prices(Struct, frozen=True, omit_defaults=True):
     prefers_listing: bool = False
     is_regional: bool = False
     is_regional_vertex: bool = False
+    is_uncapped: bool = False
 
     @property
     def is_typed(self) -> bool:

@@ -30,7 +30,8 @@ def declared_prices(provider: InferenceProvider) -> tuple[Prices, ...]:
             found.append(as_sent(prices, each.model))
         elif each.prices is not None:
             found.append(prices)
-    return tuple(found)
+    has_cap = spec.spending is not None and spec.spending.has_cap
+    return tuple(structs.replace(each, is_uncapped=not (has_cap or spec.is_own_server)) for each in found)
 
 
 def _prices(model: str, stated: ModelPrices, endpoint: str) -> Prices:
