@@ -19,6 +19,7 @@ _CUSTOMERS_SERVER: Final = re.compile(
     r"modal\.(run|direct)"
     r"|databricks\.com|azuredatabricks\.net"
     r"|azure-api\.(net|us|cn)"  # API Management
+    r"|inference\.ml\.azure\.(us|cn)"  # Machine Learning's online endpoints
     r"|cloudapp\.(usgovcloudapi\.net|azure\.(com|us|cn))"  # virtual machines
     r"|googleapis\.com(:\d+)?/.*/endpoints/\d+"  # a model that is deployed on Vertex
     r")([:/]|$)"
@@ -30,6 +31,7 @@ _PRIVATE_HOST: Final = re.compile(r"[^.]*|[0-9.]+|.*:.*|.*\.(svc|local|internal|
 @lru_cache(maxsize=1024)
 def vendor_id(url: str) -> str:
     """Return the ID in `genai-prices` of the vendor at *url*, such as `openai`, or "" if it is unknown."""
+    url = _with_lower_case_host(url)
     plain = _PLAIN.fullmatch(url)
     if plain is not None and not _PRIVATE_HOST.fullmatch(plain[1]):  # a stated port 80: a sidecar adds TLS
         url = f"https://{plain[1]}{plain[2] or ''}"
@@ -46,19 +48,23 @@ def vendor_id(url: str) -> str:
         return ""
 
 
+def _with_lower_case_host(url: str) -> str:
+    return re.sub(r"^[^/]*//[^/?#]*", lambda origin: origin[0].lower(), url)
+
+
 def is_vendors_api(url: str) -> bool:
     """Return whether *url* is a known vendor's own API, and not a server that it runs for a customer."""
-    return bool(vendor_id(url)) and not _CUSTOMERS_SERVER.match(url)
+    return bool(vendor_id(url)) and not _CUSTOMERS_SERVER.match(_with_lower_case_host(url))
 
 
 def is_regional(url: str) -> bool:
     """Return whether *url* is at a regional host of OpenAI, such as eu.api.openai.com."""
-    return re.match(f"https?://{_REGIONAL_OPENAI}", url) is not None
+    return re.match(f"https?://{_REGIONAL_OPENAI}", url, re.IGNORECASE) is not None
 
 
 def is_regional_vertex(url: str) -> bool:
     """Return whether *url* is at a regional host of Vertex, such as aiplatform.eu.rep.googleapis.com."""
-    return re.match(f"https?://{_REGIONAL_VERTEX}", url) is not None
+    return re.match(f"https?://{_REGIONAL_VERTEX}", url, re.IGNORECASE) is not None
 
 
 @lru_cache(maxsize=1024)

@@ -29,11 +29,11 @@ def separate_servers(
         )
         if capacity.site == site and not capacity.external and is_chosen_here:
             servers.append((provider, capacity))
-    servers.sort(key=lambda each: _seniority(each[0], site))
+    servers.sort(key=lambda each: _seniority(*each))
     first_of: dict[tuple[str, str], ProviderCapacity] = {}
     capacities = {}
     for provider, capacity in servers:
-        models = [(capacity.network, model.name) for model in provider.spec.models]
+        models = [(capacity.network, model) for model in capacity.models]
         earlier = {
             model: first_of[network, model] for network, model in models if (network, model) in first_of
         }
@@ -50,12 +50,20 @@ def _stored_cluster(provider: InferenceProvider) -> str:
     return (provider.status.routing_cluster if provider.status else None) or ""
 
 
-def _seniority(provider: InferenceProvider, site: str) -> tuple[bool, bool, bool, str]:
+def _seniority(provider: InferenceProvider, capacity: ProviderCapacity) -> tuple[bool, bool, bool, str]:
     """Order servers: those that hold `gateway-SITE`, then new ones, then those with clusters of their own."""
-    stored = _stored_cluster(provider)
-    # An edit may have added a model that another holder already serves.
-    is_edited = provider.status is None or provider.status.observed_generation != provider.metadata.generation
-    return is_api_cluster(stored, site), stored != site_cluster(site), is_edited, provider.metadata.name
+    stored, site = _stored_cluster(provider), capacity.site
+    is_changed = _may_have_new_model(provider, capacity)  # which another holder may already serve
+    return is_api_cluster(stored, site), stored != site_cluster(site), is_changed, provider.metadata.name
+
+
+def _may_have_new_model(provider: InferenceProvider, capacity: ProviderCapacity) -> bool:
+    """Return whether the provider was edited, or has discovered a model, since its status was written."""
+    status = provider.status
+    if status is None or status.observed_generation != provider.metadata.generation:
+        return True
+    known = {model.name for model in provider.spec.models}.union(status.discovered_models or ())
+    return not known.issuperset(capacity.models)
 
 
 def _in_own_cluster(

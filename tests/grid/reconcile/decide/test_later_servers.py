@@ -7,6 +7,7 @@ import pytest
 from grid.crd.provider import read_provider
 from grid.mesh.state_codec import decode_capacities, encode_capacities
 from grid.reconcile.decide.providers import evaluate_providers
+from grid.reconcile.observed_state import DiscoveredModels
 from tests.grid.kit.observed_states import lab, settle, with_provider
 from tests.grid.kit.resources import provider
 
@@ -51,6 +52,17 @@ def test_an_edit_does_not_take_a_model_from_its_holder():
     }
 
 
+def test_a_server_that_discovers_anothers_model_gets_a_cluster_of_its_own():
+    def discover(world, **models):
+        return replace(world, discovered={name: DiscoveredModels(each) for name, each in models.items()})
+
+    world = site_with(*(provider(name, models=[], modelDiscovery={"openAiModels": {}}) for name in "ab"))
+    world, _ = settle(discover(world, a=("other",), b=("chat",)))
+    assert clusters(world) == {"a": SHARED, "b": SHARED}
+    world, _ = settle(discover(world, a=("chat", "other"), b=("chat",)))
+    assert clusters(world) == {"a": f"{SHARED}-a", "b": SHARED}
+
+
 def test_a_later_server_has_the_first_ones_price_unless_it_states_another():
     def priced(usd):
         return {"spending": {"inputPrice": usd, "outputPrice": usd}}
@@ -78,7 +90,10 @@ def test_a_context_window_is_gossiped():
         ("https://team.openai.azure.com/openai/v1", True),
         ("https://europe-west4-aiplatform.googleapis.com/v1/projects/p/locations/l/endpoints/openapi", True),
         ("https://europe-west4-aiplatform.googleapis.com/v1/projects/p/locations/l/endpoints/123", False),
+        ("https://API.OpenAI.com/v1", True),
         ("https://team--vllm.modal.run/v1", False),
+        ("https://Team--vllm.Modal.run/v1", False),
+        ("https://llama.usgovvirginia.inference.ml.azure.us/v1", False),
         ("https://team.cloud.databricks.com/serving-endpoints", False),
         ("https://team.azure-api.net/llm", False),
         ("https://gpu.usgovvirginia.cloudapp.azure.us/v1", False),
