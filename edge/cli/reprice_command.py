@@ -3,6 +3,7 @@
 import argparse
 import os
 import time
+from collections.abc import Iterable
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -25,7 +26,7 @@ from edge.money.copies import withdraw_copy
 from edge.money.corrections.correction import Correction, Rule, at_prices, correct, is_running, to_total
 from edge.money.corrections.shared_correction import SharedDay
 from edge.money.prices.tariffs import Payee, Tariff, upstream_name
-from edge.money.shares import Sharing
+from edge.money.shares import Breakdown, Share, Sharing, names_sent
 from edge.money.storage.sent_names import read_sent_names
 from edge.money.storage.usage_file import ROUNDING_USD, UsageFileError, writing
 from edge.money.transaction import receive
@@ -39,16 +40,19 @@ def reprice_day(args: argparse.Namespace, config: Path) -> int:
     file = _usage_file(args, config)
     if args.upstream is not None and args.usd is None:
         raise UsageFileError("nothing was changed, because --upstream needs that upstream's total in --usd")
+    tariffs = _configured_tariffs(config) if args.usd is None else {}
+    store = _store_of(file, args, config)
+    sharing = None if store is None else _exchange(store, args.day[:7])
     replaced: set[Payee] = set()
     if args.usd is None:
-        tariffs = _configured_tariffs(config)
-        replaced = _with_another_model(read_sent_names(file, args.day, args.model), tariffs)
+        replaced = _with_another_model(_sent_names(file, sharing, args), tariffs)
         renamed = {payee for payee, tariff in tariffs.items() if tariff.may_be_renamed}
         rule = at_prices({payee: tariff.prices for payee, tariff in tariffs.items()}, renamed, replaced)
     else:
         rule = to_total(args.usd, *args.upstream or ())
-    store = _store_of(file, args, config)
-    change = None if store is None else _correct_for_all(file, store, args, rule)
+    change = None
+    if store is not None and sharing is not None:
+        change = _correct_for_all(file, store, sharing, args, rule)
     where = "" if change is None else ", at all gateways together"
     if change is None:
         change = correct(file, args.day, args.model, rule)
@@ -116,7 +120,7 @@ def _store_of(file: Path, args: argparse.Namespace, config: Path) -> StoreOption
 
 
 def _correct_for_all(
-    file: Path, store: StoreOptions, args: argparse.Namespace, rule: Rule
+    file: Path, store: StoreOptions, sharing: Sharing, args: argparse.Namespace, rule: Rule
 ) -> Correction | None:
     """Reprice a model's day for all gateways that share *store*, and return the cost before and after.
 
@@ -124,27 +128,30 @@ def _correct_for_all(
     cannot be used.
     """
     month = args.day[:7]
+    with writing(file) as database:
+        receive(database, sharing, month)
+        if not is_shared(database, sharing.prefix, month):
+            return None
+        day = SharedDay(database, sharing.prefix, args.day)
+    if day.news:
+        _exchange(store, month, day.news)
+    has_running = is_running(sharing.reservations, args.day, args.model)
+    change, shares = day.correct(
+        args.model, rule, time.time(), is_total=args.usd is not None, is_running=has_running
+    )
+    _exchange(store, month, shares)
+    with writing(file) as database:
+        receive(database, Sharing(sharing.prefix, received=shares), month)
+    return change
+
+
+def _exchange(store: StoreOptions, month: str, news: Iterable[Share | Breakdown] = ()) -> Sharing:
     try:
-        sharing = exchange(store, month)
-        with writing(file) as database:
-            receive(database, sharing, month)
-            if not is_shared(database, sharing.prefix, month):
-                return None
-            day = SharedDay(database, sharing.prefix, args.day)
-        if day.news:
-            exchange(store, month, day.news)
-        has_running = is_running(sharing.reservations, args.day, args.model)
-        change, shares = day.correct(
-            args.model, rule, time.time(), is_total=args.usd is not None, is_running=has_running
-        )
-        exchange(store, month, shares)
+        return exchange(store, month, news)
     except StoreUnusable as error:
         raise UsageFileError(
             f"{error}, and a correction is for all its gateways: repeat this once it works"
         ) from None
-    with writing(file) as database:
-        receive(database, Sharing(sharing.prefix, received=shares), month)
-    return change
 
 
 def mark_copy(args: argparse.Namespace, config: Path) -> int:
@@ -171,6 +178,15 @@ def _usage_file(args: argparse.Namespace, config: Path) -> Path:
     if not file.exists():
         raise UsageFileError(f"{file} does not exist")
     return file
+
+
+def _sent_names(file: Path, sharing: Sharing | None, args: argparse.Namespace) -> dict[Payee, set[str]]:
+    """Return the model's names at each upstream since that day, here and at the store's other gateways."""
+    names = read_sent_names(file, args.day, args.model)
+    for payee, elsewhere in names_sent(sharing.received if sharing else (), args.day).items():
+        if payee.model == args.model:
+            names.setdefault(payee, set()).update(elsewhere)
+    return names
 
 
 def _with_another_model(sent_names: dict[Payee, set[str]], tariffs: dict[Payee, Tariff]) -> set[Payee]:

@@ -15,6 +15,7 @@ Functions that take a database block.
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import field
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
@@ -69,6 +70,11 @@ PAID_THROUGH: Final = "paid_through"
 
 The item's `name` is the account, and its `detail` is the upstream's `Payee` as JSON.
 """
+SENT_AS: Final = "sent_as"
+"""The `Item.kind` of a record that says under which name an upstream's model was paid for on one day.
+
+The item's `name` is that name, and its `detail` is the day and the upstream's `Payee` as JSON.
+"""
 
 
 class Item(NamedTuple):
@@ -77,8 +83,8 @@ class Item(NamedTuple):
     Its values are stored in the usage file.
 
     Attributes:
-        kind: `upstream`, `account` or `tenant`. PAID_THROUGH records and breakdowns reuse this key, with
-            kinds of their own.
+        kind: `upstream`, `account` or `tenant`. PAID_THROUGH and SENT_AS records and breakdowns reuse this
+            key, with kinds of their own.
         name: The model, the account or the tenant.
         detail: An upstream's `billed_as`. Otherwise empty for USD, or ESTIMATED, or UNPRICED_REQUESTS.
         day: The date in UTC.
@@ -156,6 +162,24 @@ def paid_through(account: str, payee: Payee, month: str) -> Share:
     Every gateway builds the same record.
     """
     return Share(Item(PAID_THROUGH, account, json.dumps(payee), f"{month}-01"), "any", 0, 1.0)
+
+
+def sent_as(day: str, payee: Payee, name: str) -> Share:
+    """Return the record that tells other gateways that *payee* got its model as *name* on *day*."""
+    return Share(Item(SENT_AS, name, json.dumps([day, *payee]), f"{day[:7]}-01"), "any", 0, 1.0)
+
+
+def names_sent(records: Iterable[Share | Breakdown], day: str) -> dict[Payee, set[str]]:
+    """Return the names that each upstream's model had on *day*, by the `sent_as` records among *records*."""
+    names = defaultdict(set)
+    for record in records:
+        item = record.item
+        if item.kind == SENT_AS:
+            with suppress(ValueError, TypeError):  # a damaged share
+                used_on, model, billed_as = json.loads(item.detail)
+                if used_on == day:
+                    names[Payee(model, billed_as)].add(item.name)
+    return dict(names)
 
 
 def for_all_gateways[Key](

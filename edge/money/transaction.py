@@ -33,11 +33,12 @@ from edge.money.shares import (
     Sharing,
     gains_from,
     paid_through,
+    sent_as,
 )
 from edge.money.storage.charges import Entries, book
 from edge.money.storage.connection import UsageConnection
 from edge.money.storage.paces import Paces, save_paces
-from edge.money.storage.sent_names import save_sent_names
+from edge.money.storage.sent_names import read_charged_names, save_sent_names
 from edge.money.storage.usage_file import DRIFT_USD, UsageFileError, writing
 from praxis_frozen import Frozen
 
@@ -290,6 +291,12 @@ def _credit(
     for payee, accounts in totals.own_accounts.items():
         for account in accounts.difference(totals.shared_accounts.get(payee, ())):
             links.append(paid_through(account, payee, month))
+    has_new_upstream = any(
+        each.item.kind == "upstream" and each.item not in sharing.credited for each in changed
+    )
+    if has_new_upstream or batch.sent_names or sharing.sends_all:
+        since = month if sharing.sends_all else batch.today
+        links += [sent_as(*each) for each in read_charged_names(database, since, batch.today)]
     table.merge(links)
     if sharing.sends_all:
         return [*table.read(), *breakdowns.read_all(database, sharing.prefix, month, f"{month}-31")]

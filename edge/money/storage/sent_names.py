@@ -33,3 +33,13 @@ def read_sent_names(file: Path, day: str, model: str) -> dict[Payee, set[str]]:
             if used_on == day or Payee(model, billed_as) in names:
                 names[Payee(model, billed_as)].add(name)
     return dict(names)
+
+
+def read_charged_names(database: sqlite3.Connection, since: str, until: str) -> list[tuple[str, Payee, str]]:
+    """Return the day, upstream and name of each row in that period whose upstream charged on that day."""
+    query = """
+        SELECT day, model, billed_as, name FROM sent_names NATURAL JOIN
+            (SELECT DISTINCT day, model, billed_as FROM charges WHERE day BETWEEN ? AND ? AND usd > 0)
+    """
+    rows = database.execute(query, (since, until))
+    return [(day, Payee(model, billed_as), name) for day, model, billed_as, name in rows]

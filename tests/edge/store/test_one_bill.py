@@ -41,6 +41,7 @@ class Team(AsyncExitStack):
         self.store = self.enter_context(redis_server(folder))
         self.usd_per_token = dict.fromkeys(MODELS, 1)
         self.cap = None
+        self.sent_as = {}
         self.tokens = Counter()
         self.bill = Counter()
         self.gateways = {}
@@ -64,6 +65,8 @@ class Team(AsyncExitStack):
                 spending["account"] = "vendor"
                 config["accounts"] = {"vendor": {"usd_per_month": self.cap}}
             server = {"url": f"http://127.0.0.1:{self.api.port}", "spending": spending}
+            if model in self.sent_as:
+                server["model"] = self.sent_as[model]
             config["models"].append({"name": model, "servers": [server]})
         return json.dumps(config | settings)
 
@@ -236,6 +239,18 @@ async def test_a_price_that_was_zero_is_corrected_for_all(team):
         team.usd_per_token[model] = 1
         await team.reload()
         await team.reprice("a", model)
+    await team.check()
+
+
+async def test_a_gateway_that_joins_after_a_change_of_model_keeps_the_earlier_charges(team):
+    await team.start("a")
+    await team.serve("a")
+    await team.check()
+    await team.stop("a")
+    team.sent_as["m"], team.usd_per_token["m"] = "cheaper", 0.5
+    await team.start("b")
+    await team.check()
+    assert "`model` has changed" in await team.reprice("b", "m")
     await team.check()
 
 
