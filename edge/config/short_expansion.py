@@ -24,11 +24,10 @@ from edge.config.short_upstreams import (
     find_upstreams,
     forwarding_filters,
 )
-from grid.contract.inference import INFERENCE_PATHS, PATH_ALIASES
+from grid.contract.inference import INFERENCE_PATHS, PATH_ALIASES, PREFIX_MIN_BYTES
 
 _MIN_ATTEMPTS_S = 120
 _ATTEMPT_S = 8  # every server may use up the connect timeout of 5 s before the fallback's turn
-_PREFIX_MIN_BYTES = 1024  # a shorter prompt gains more from an idle server than from a cache
 _MAX_QUEUED = 4096
 _SPEND_PATH = "/v1/spend"
 _MODERATION_PATH = "/v1/moderations"
@@ -179,7 +178,7 @@ def _route(short: ShortForm, upstreams: list[Upstream], candidates: list[Plain])
         "attempts_secs": max(_MIN_ATTEMPTS_S, _ATTEMPT_S * most_servers),
     }
     if short.prefix_affinity is None:
-        route["prefix_min_bytes"] = _PREFIX_MIN_BYTES
+        route["prefix_min_bytes"] = PREFIX_MIN_BYTES
     if short.fallback_when_too_long:
         route["fallback_when_too_long"] = True
     if short.route_headers:

@@ -11,7 +11,7 @@ from typing import Any, Final
 import yaml
 
 from grid.admin.documents import NAMESPACE, HostOptions, SiteOptions, dump, provider_spec
-from grid.contract.inference import STREAM_KEEPALIVE_S, TIMEOUT_S
+from grid.contract.inference import PREFIX_MIN_BYTES, STREAM_KEEPALIVE_S, TIMEOUT_S
 from grid.contract.names import LABEL_AUTO_DISCOVER, OVERLAY_KEY, overlay_configmap
 from grid.contract.topology import TOPOLOGY_KEY
 from grid.crd.network import NetworkTrust
@@ -180,6 +180,8 @@ filter_chains:
         overlay_age: {{degraded_after_seconds: 200}}
         local_region: {json.dumps(region)}  # for the access log
         spread: least_request
+        prefix_affinity: true  # prefer the server that has the prompt in its cache
+        prefix_min_bytes: {PREFIX_MIN_BYTES}
         affinity: {{session_header: X-Praxis-Session-ID, secret_file: secrets/affinity-key}}
       - filter: usage  # for `praxis-edge usage`
         file: {usage_file}

@@ -11,6 +11,7 @@ TIMEOUT_S = 600  # as the OpenAI and Anthropic SDKs wait
 FROZEN_AFTER_S = 30  # of answering neither checks nor requests
 ALIVE_PATH = "/praxis-edge-alive"  # no server implements it, so none does any work to answer
 STREAM_KEEPALIVE_S = 15
+PREFIX_MIN_BYTES = 1024  # a shorter prompt gains more from an idle server than from a cache
 MAX_REQUEST_BYTES = 50 * 1024 * 1024
 # A gateway adds the upstream's API key to the requests that it forwards. Allowing other paths would let
 # clients use that key for fine-tuning, batches or loading adapters.

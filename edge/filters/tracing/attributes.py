@@ -32,6 +32,7 @@ def describe(exchange: Exchange) -> tuple[str, Attributes]:
         "http.response.status_code": exchange.status,
         "error.type": _error_type(exchange),
         "gen_ai.request.model": model,
+        "gen_ai.response.model": exchange.sent_model or None,
         "praxis.logical_model": exchange.logical_model,
         "praxis.request_id": exchange.request_id,
         "praxis.outcome": str(exchange.end),

@@ -250,6 +250,17 @@ def test_a_span_is_named_by_its_operation(path, name, provider) -> None:
     assert attributes.get("gen_ai.operation.name") == (provider and name.split()[0])
 
 
+def test_a_span_has_the_name_under_which_an_alias_was_sent() -> None:
+    made = exchange()
+    made.model, made.cluster = "chat", "up"
+    assert "gen_ai.response.model" not in describe(made)[1]
+    made.sent_model = "gpt-4.1"
+    assert describe(made)[1].items() >= {
+        ("gen_ai.request.model", "chat"),
+        ("gen_ai.response.model", "gpt-4.1"),
+    }
+
+
 def test_a_span_has_cached_tokens_the_first_chunk_and_an_upstream_error() -> None:
     made = exchange(clock=(clock := StillClock()))
     made.on_reply(Reply(200, []))
