@@ -30,7 +30,7 @@ RATES = {"gpt-4.1-mini": (0.4, 0.1, 1.6), "gpt-5.1": (1.25, 0.125, 10), "too-new
 CAP = {"usdPerMonth": 1000}
 PROVIDERS = {
     "guide": ({"listedAs": "gpt-4.1-mini"} | CAP, {"chat": None}),
-    "shared": ({"inputPrice": 9, "outputPrice": 9} | CAP, {"gpt-4.1-mini": None, "gpt-5.1": None}),
+    "shared": (CAP, {"gpt-4.1-mini": None, "gpt-5.1": None}),
     "each": (
         CAP,
         {"gpt-4": {"listedAs": "gpt-5.1"}, "new": {"inputPrice": 3, "cacheReadPrice": 0.2, "outputPrice": 7}},
