@@ -123,7 +123,7 @@ def usage_report(
 
 
 def _rows(page: Page, *, daily: bool) -> list[_Row]:
-    """Return the rows of a *page*, in each of which the paid and the unpaid part are added up."""
+    """Return one report row for each day, tenant, key and model, with its paid and free usage added up."""
     rows: list[_Row] = []
     previous = None
     for (day, tenant, key, model, is_paid), amounts in page.items():

@@ -11,7 +11,7 @@ type Columns = dict[str, list[object]]
 
 
 def as_columns(rows: Sequence[Mapping[str, object]]) -> Columns:
-    """Return *rows*, which all have the same keys, by column."""
+    """Convert a list of rows into a list of values for each column. All rows must have the same keys."""
     return {name: [row[name] for row in rows] for name in rows[0]} if rows else {}
 
 
@@ -33,7 +33,7 @@ class Table:
         self._batches = [list(columns.values())]
 
     def add(self, rows: Columns) -> None:
-        """Add a batch of rows. A column that they lack is shown as empty."""
+        """Add a batch of rows. A column that is missing from the batch is shown as `-`."""
         if not rows:
             return
         empty: list[object] = [None] * len(next(iter(rows.values())))

@@ -75,7 +75,7 @@ NO_LIMITS: Final = Limits()
 
 
 class Suspension(msgspec.Struct, frozen=True):
-    """The tenants for whom one setting has become stricter. `NAME/` stands for all people behind a key.
+    """The tenants to refuse until a stricter limit is loaded. `NAME/` means all users of the key NAME.
 
     Attributes:
         tenants: Those who are named.
@@ -96,7 +96,7 @@ class Suspension(msgspec.Struct, frozen=True):
 
 
 def read_setting(name: str, default: Value, tenants: Mapping[str, Value]) -> Setting:
-    """Return a setting from a filter's options. A person with capitals also gets a lower-case entry."""
+    """Build a limit from a filter's options. An email address or `KEY/PERSON` also matches in lower case."""
     entries = dict(tenants)
     for tenant, value in tenants.items():
         key_tenant, slash, person = tenant.partition("/")  # people behind a key are always in lower case

@@ -165,7 +165,7 @@ def paid_through(account: str, payee: Payee, month: str) -> Share:
 
 
 def sent_as(day: str, payee: Payee, name: str) -> Share:
-    """Return the record that tells other gateways that *payee* got its model as *name* on *day*."""
+    """Return a record for other gateways: on *day*, requests to *payee* had the model name *name*."""
     return Share(Item(SENT_AS, name, json.dumps([day, *payee]), f"{day[:7]}-01"), "any", 0, 1.0)
 
 

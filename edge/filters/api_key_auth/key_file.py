@@ -80,7 +80,7 @@ def read_revoked(keys_file: Path | str, reader: SecretReader) -> set[str]:
 
 
 def read_lines(file: Path, line: re.Pattern[str], reader: SecretReader, advice: str) -> list[re.Match[str]]:
-    """Parse a file beside the key file that has one record on each *line*. A missing file has none.
+    """Match each non-blank line of *file* against the pattern *line*. A missing file counts as empty.
 
     Raises FilterConfigError, which has the number of an invalid line and then *advice*, but never its text.
     """
