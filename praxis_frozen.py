@@ -7,6 +7,7 @@ Modules that mypyc compiles keep `@dataclass`, for which it generates faster cod
 
 import annotationlib
 from dataclasses import Field, FrozenInstanceError, dataclass, field
+from types import FunctionType
 from typing import TYPE_CHECKING, Any, ClassVar, dataclass_transform
 
 _CONSTRUCTION = ("__init__", "__replace__", "__match_args__", "__dataclass_fields__", "__dataclass_params__")
@@ -23,14 +24,18 @@ class _CompiledOnUse:
     def __set_name__(self, owner: type, name: str) -> None:
         self._name = name
 
-    def __get__(self, instance: object, record: type) -> Any:
+    def __get__(self, instance: object, owner: type) -> Any:
+        # `inspect.signature` binds `__init__` to the class itself.
+        record = instance if isinstance(instance, type) else owner
         if record is Frozen:
-            return getattr(object, self._name)
-        compiled = _as_dataclass(record, self._group)
-        for name in self._group:
-            if name not in vars(record):
-                setattr(record, name, vars(compiled)[name])
-        return getattr(record if instance is None else instance, self._name)
+            attribute = getattr(object, self._name)
+        else:
+            compiled = _as_dataclass(record, self._group)
+            for name in self._group:
+                if name not in vars(record):
+                    setattr(record, name, vars(compiled)[name])
+            attribute = vars(record)[self._name]
+        return attribute.__get__(instance, owner) if isinstance(attribute, FunctionType) else attribute
 
 
 def _as_dataclass(record: type, group: tuple[str, ...]) -> type:

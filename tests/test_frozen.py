@@ -3,6 +3,7 @@
 import copy
 import dataclasses
 import importlib
+import inspect
 import pickle
 from dataclasses import FrozenInstanceError, dataclass, field
 from pathlib import Path
@@ -11,6 +12,8 @@ from typing import ClassVar, get_type_hints
 import msgspec
 import pydantic
 import pytest
+from hypothesis import find
+from hypothesis import strategies as st
 
 import forge
 from praxis_frozen import Frozen
@@ -51,11 +54,17 @@ OPERATIONS = {
     "pydantic": lambda kind: dataclasses.astuple(pydantic.TypeAdapter(kind).validate_python({"name": "a"})),
     "get_type_hints": get_type_hints,
     "match": lambda kind: kind.__match_args__,
+    "signature": lambda kind: list(inspect.signature(kind).parameters),
+    "hypothesis": lambda kind: find(st.builds(kind), lambda _: True).name,
 }
+COMPILED = {name for name, value in vars(Frozen).items() if hasattr(value, "__set_name__")}
 
 
 @pytest.mark.parametrize("operation", OPERATIONS.values(), ids=OPERATIONS)
-def test_a_record_gives_the_result_of_a_dataclass(operation):
+def test_a_record_gives_the_result_of_a_dataclass_from_its_first_use(operation):
+    for name in COMPILED & vars(Lazy).keys():
+        delattr(Lazy, name)
+    assert operation(Lazy) == operation(Eager)
     assert operation(Lazy) == operation(Eager)
 
 
@@ -82,4 +91,6 @@ def test_every_record_compiles():
                 importlib.import_module(name.removesuffix(".__init__"))
     records = Frozen.__subclasses__()
     assert len(records) > 650
-    assert all(dataclasses.is_dataclass(record) for record in records)
+    for record in records:
+        parameters = list(inspect.signature(record).parameters)
+        assert sorted(parameters) == sorted(one.name for one in dataclasses.fields(record) if one.init)
