@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from operator import attrgetter
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from edge.money.storage.connection import UsageFileError, is_writable, reading, writing
 from edge.money.storage.schema import has_table
@@ -57,9 +57,15 @@ _TOTALS: Final = f"""
     SELECT min(day), tenant, key, model, is_paid, sum(requests), sum(input_tokens), sum(output_tokens),
         sum(cache_read_tokens), sum(cache_write_tokens), sum(estimated_tokens), sum(usd)
     FROM usage WHERE day BETWEEN :since AND :until
-    GROUP BY CASE WHEN :daily THEN day END, tenant, key, model, is_paid
+    GROUP BY tenant, key, model, is_paid
     HAVING sum(requests) > 0 OR sum(usd) > {ROUNDING_USD}
-    ORDER BY CASE WHEN :daily THEN day END, tenant, key, model, is_paid
+    ORDER BY tenant, key, model, is_paid
+"""  # noqa: S608 - only a constant is inserted
+_DAILY_TOTALS: Final = f"""
+    SELECT day, tenant, key, model, is_paid, requests, input_tokens, output_tokens,
+        cache_read_tokens, cache_write_tokens, estimated_tokens, usd
+    FROM usage WHERE day BETWEEN :since AND :until AND (requests > 0 OR usd > {ROUNDING_USD})
+    ORDER BY day, tenant, key, model, is_paid
 """  # noqa: S608 - only a constant is inserted
 _ESTIMATED: Final = f"""
     SELECT CASE WHEN :daily THEN day END AS period, tenant, key, model, is_paid, sum(usd)
@@ -165,19 +171,16 @@ def totals_in(
     This is `read_totals` within the caller's transaction.
     """
     days = {"since": since, "until": until or LAST_DAY, "daily": daily}
-    rows = database.execute(_TOTALS, days).fetchall()
+    rows = database.execute(_DAILY_TOTALS if daily else _TOTALS, days)
+    totals = {UsageKey(row[0], row[1], row[2], row[3], bool(row[4])): Amounts(*row[5:]) for row in rows}
+    groups: Mapping[Any, Amounts] = totals if daily else {(None, *key[1:]): totals[key] for key in totals}
     tables = {name for (name,) in database.execute("SELECT name FROM sqlite_master")}
-    estimates = database.execute(_ESTIMATED, days).fetchall() if "charges" in tables else []
-    unpriced = database.execute(_UNPRICED, days).fetchall() if "unpriced" in tables else []
-    unpriced_requests = {tuple(names): count for *names, count in unpriced}
-    estimated_usd = {tuple(names): usd for *names, usd in estimates if usd > ROUNDING_USD}
-    totals = {}
-    for day, tenant, key, model, is_paid, *columns in rows:
-        amounts = Amounts(*columns)
-        group = (day if daily else None, tenant, key, model, is_paid)
-        amounts.estimated_usd = estimated_usd.get(group, 0.0)
-        amounts.unpriced_requests = unpriced_requests.get(group, 0)
-        totals[UsageKey(day, tenant, key, model, bool(is_paid))] = amounts
+    for *group, usd in database.execute(_ESTIMATED, days) if "charges" in tables else ():
+        if usd > ROUNDING_USD and (amounts := groups.get(tuple(group))) is not None:
+            amounts.estimated_usd = usd
+    for *group, count in database.execute(_UNPRICED, days) if "unpriced" in tables else ():
+        if (amounts := groups.get(tuple(group))) is not None:
+            amounts.unpriced_requests = count
     return totals
 
 
