@@ -25,7 +25,8 @@ _RUNS: dict[pytest.Config, Run] = {}
 def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
     """pytest recompiles every package of a plugin's distribution to rewrite asserts, which takes seconds."""
     marked: set[str] = getattr(getattr(pluginmanager, "rewrite_hook", None), "_must_rewrite", set())
-    marked -= {"forge", "grid", "edge", "e2e", "praxis_frozen", "praxis_shared_names", "praxis_startup"}
+    marked -= {"forge", "grid", "edge", "e2e"}
+    marked -= {"praxis_frozen", "praxis_shared_names", "praxis_startup", "praxis_version"}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from importlib.metadata import version
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -38,6 +37,7 @@ from e2e.soak import rounds
 from forge.api import parse_bounds
 from forge.durations import duration_in
 from forge.errors import ForgeError
+from praxis_version import VERSION
 
 _DEFAULT_CONFIG = Path("environments/grid-edge/forge.yaml")
 _FLEET_CONFIG = Path("environments/grid-fleet/forge.yaml")
@@ -62,7 +62,7 @@ main = typer.Typer(
 
 def _print_version(requested: bool) -> None:
     if requested:
-        typer.echo(f"grid-e2e {version('praxis-grid')}")
+        typer.echo(f"grid-e2e {VERSION}")
         raise typer.Exit
 
 

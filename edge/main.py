@@ -21,6 +21,7 @@ from pathlib import Path
 
 from edge.cli.arguments import build_parser
 from praxis_startup import import_lazily
+from praxis_version import VERSION
 
 _COMMANDS = {
     None: "edge.serve:start",
@@ -73,11 +74,10 @@ def _run(args: argparse.Namespace, file: Path) -> int:
 def _show_version() -> int:
     from edge.cli.output import print_text
     from edge.version import BUILD, EXTENSION, HOW_TO_COMPILE, why_interpreted  # imports the request path
-    from grid.telemetry.version import version
 
     why = why_interpreted()
     described = f"{BUILD}: {why}" if why else BUILD
-    code = print_text(f"praxis-edge {version()} ({described}){EXTENSION}\n")
+    code = print_text(f"praxis-edge {VERSION} ({described}){EXTENSION}\n")
     if code == 0 and BUILD == "interpreted":
         sys.stderr.write(f"To halve its CPU per request, {HOW_TO_COMPILE}.\n")
     return code

@@ -41,7 +41,7 @@ from edge.version import BUILD, HOW_TO_COMPILE, why_interpreted
 from edge.wire.engine import Engine
 from grid.telemetry import logs
 from grid.telemetry.log_writer import raw_stdout
-from grid.telemetry.version import version
+from praxis_version import VERSION
 
 if TYPE_CHECKING:
     from edge.workers.worker import WorkerStart
@@ -101,7 +101,7 @@ def _serve(
 ) -> int:
     require_books(config)
     logs.configure(log_writer, config.loaded.gateway.runtime.log_level)
-    log.info("starting", extra={"version": version(), "build": BUILD})
+    log.info("starting", extra={"version": VERSION, "build": BUILD})
     if why := why_interpreted():
         log.warning(
             "not compiled: a request costs twice the CPU", extra={"reason": why, "note": HOW_TO_COMPILE}

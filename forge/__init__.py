@@ -11,5 +11,3 @@ pytest would otherwise warn whenever a program has imported Forge before startin
 from praxis_shared_names import share_name
 
 share_name(__name__, __path__)
-
-__version__ = "0.16.0.dev0"

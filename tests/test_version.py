@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from packaging.version import Version
 
-import forge
+from praxis_version import VERSION
 from tests.kit import release
 
 
 def test_the_version_differs_from_every_release() -> None:
-    assert Version(forge.__version__) > max(map(Version, release.COMMITS))
+    assert Version(VERSION) > max(map(Version, release.COMMITS))
 
 
 @pytest.mark.long
@@ -22,4 +22,4 @@ def test_the_version_differs_from_every_release() -> None:
 )
 def test_every_command_prints_its_version(name: str) -> None:
     said = subprocess.check_output([Path(sys.executable).with_name(name), "--version"], text=True)
-    assert forge.__version__ in said
+    assert VERSION in said

@@ -19,7 +19,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - name: Check that the tag is the version
-        run: grep -Fx "__version__ = \"${GITHUB_REF_NAME#v}\"" forge/__init__.py
+        run: grep -Fx "VERSION = \"${GITHUB_REF_NAME#v}\"" praxis_version.py
       - run: pipx run build  # builds the wheel from the sdist
       - uses: actions/setup-python@v7
         with: {python-version: "3.15"}

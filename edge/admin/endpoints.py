@@ -31,8 +31,8 @@ from grid.contract.status import write_status
 from grid.telemetry import admin
 from grid.telemetry.admin import AdminResponse, AdminRoute
 from grid.telemetry.binding import may_bind
-from grid.telemetry.version import version
 from praxis_frozen import Frozen
+from praxis_version import VERSION
 
 log = logging.getLogger("edge.server")
 
@@ -137,7 +137,7 @@ def server_details(server: ServerView) -> dict[str, object]:
         if verbose:
             clusters[name] = {str(e): {"healthy": e.healthy, "in_flight": e.in_flight} for e in endpoints}
     return {
-        "version": version(),
+        "version": VERSION,
         "build": BUILD,
         "overload": server.overload_reason,
         "listeners": {

@@ -7,8 +7,8 @@ from functools import partial
 from typing import Literal, get_args
 
 from forge.durations import duration_in
-from grid.telemetry.version import version
 from praxis_frozen import Frozen
+from praxis_version import VERSION
 
 Mode = Literal["echo", "random"]
 MetricSet = Literal["vllm", "all"]
@@ -127,7 +127,7 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
         epilog=_EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--version", action="version", version=f"%(prog)s {version()}")
+    parser.add_argument("--version", action="version", version=f"%(prog)s {VERSION}")
     for name, text in _HELP.items():
         default = getattr(base, name)
         kind: Callable[[str], object] = type(default) if isinstance(default, int | float) else str

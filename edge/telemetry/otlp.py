@@ -13,7 +13,7 @@ from opentelemetry.sdk.trace.id_generator import IdGenerator
 from opentelemetry.sdk.trace.sampling import ALWAYS_ON
 
 from edge.telemetry.spans import Collector, SpanRecord
-from grid.telemetry.version import version
+from praxis_version import VERSION
 
 _NS = 1_000_000_000
 
@@ -41,7 +41,7 @@ class SpanSender:
     def __init__(self, collector: Collector) -> None:
         self.collector = collector
         self._ids = _RecordedIds()
-        resource = Resource.create({"service.name": collector.service_name, "service.version": version()})
+        resource = Resource.create({"service.name": collector.service_name, "service.version": VERSION})
         provider = TracerProvider(ALWAYS_ON, resource, shutdown_on_exit=False, id_generator=self._ids)
         self._tracer = provider.get_tracer("praxis-edge")
         self._exporter: SpanExporter = OTLPSpanExporter(

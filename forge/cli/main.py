@@ -7,9 +7,9 @@ from typing import Annotated, Final
 
 import typer
 
-from forge import __version__
 from forge.cli.help import CommandsByTask
 from forge.cli.options import GLOBAL_FLAGS, GlobalFlags, global_flags
+from praxis_version import VERSION
 
 PROGRAM: Final = "praxis-forge"
 _EXIT_CODES: Final = (
@@ -35,7 +35,7 @@ app = typer.Typer(
 
 def _print_version(context: typer.Context, requested: bool) -> None:
     if requested and not context.resilient_parsing:
-        typer.echo(f"{PROGRAM} {__version__}")
+        typer.echo(f"{PROGRAM} {VERSION}")
         raise typer.Exit
 
 

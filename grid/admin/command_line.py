@@ -16,7 +16,7 @@ from grid.admin.status.command import StatusOptions, status
 from grid.contract.overlay import is_identifier
 from grid.mesh.addresses import is_numeric, split
 from grid.mesh.site_trust import SITE_NAME
-from grid.telemetry.version import version
+from praxis_version import VERSION
 
 _DEFAULT_DIR = Path("sites")
 _COMMANDS = {
@@ -81,7 +81,7 @@ def parser() -> argparse.ArgumentParser:
         description="Write the keys, Secrets and chart values of a grid's sites. It never replaces a "
         "CA's key or a values file, and only `status` contacts a cluster.",
     )
-    cli.add_argument("--version", action="version", version=f"%(prog)s {version()}")
+    cli.add_argument("--version", action="version", version=f"%(prog)s {VERSION}")
     subparsers = cli.add_subparsers(dest="command", required=True)
     for name, purpose in _COMMANDS.items():
         command = subparsers.add_parser(name, help=purpose, description=f"{purpose[0].upper()}{purpose[1:]}.")

@@ -1,5 +1,6 @@
 """Entry point of `grid-admin`. Exit codes: 0 on success, 1 for a fault that it found, 2 for invalid flags."""
 
+import gc
 import sys
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -15,7 +16,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         import_lazily()
     from grid.admin.command_line import run
 
-    return run(argv, lambda: datetime.now(UTC))
+    code = run(argv, lambda: datetime.now(UTC))
+    if argv is None:
+        gc.freeze()  # so that the collection at exit does not scan the modules
+    return code
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@ import argparse
 import os
 from pathlib import Path
 
-from grid.telemetry.version import version
+from praxis_version import VERSION
 
 _ENVIRONMENT = """\
 environment:
@@ -51,7 +51,7 @@ def parser() -> argparse.ArgumentParser:
         help="run without Kubernetes, on the folder that `grid-admin join --host` writes",
     )
     cli.add_argument("--check", action="store_true", help="with --dir, validate the folder's files and exit")
-    cli.add_argument("--version", action="version", version=f"%(prog)s {version()}")
+    cli.add_argument("--version", action="version", version=f"%(prog)s {VERSION}")
     commands = cli.add_subparsers(dest="command")
     purpose = "how a gateway's routing candidates are ranked"
     explain = commands.add_parser(

@@ -28,7 +28,7 @@ from grid.sync.syncer import OverlaySource, OverlaySyncer
 from grid.sync.topology import TopologySyncer
 from grid.telemetry import admin, log_writer, logs
 from grid.telemetry.binding import may_bind
-from grid.telemetry.version import version
+from praxis_version import VERSION
 
 log = logging.getLogger(__name__)
 
@@ -65,7 +65,7 @@ def parser() -> argparse.ArgumentParser:
     add("--expect-gateway", default="", help="reject overlays for any other gateway")
     add("--expect-site", default="", help="reject overlays for any other site")
     add("--health-addr", default="", help="serve /livez, /readyz, /status and /metrics on this host:port")
-    add("--version", action="version", version=f"%(prog)s {version()}")
+    add("--version", action="version", version=f"%(prog)s {VERSION}")
     add("--once", action="store_true", help="write the overlay once and exit")
     return cli
 

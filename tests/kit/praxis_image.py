@@ -28,6 +28,7 @@ def prepared(engine: Engine, context: Path) -> str:
         "praxis_frozen.py",
         "praxis_shared_names.py",
         "praxis_startup.py",
+        "praxis_version.py",
         "pytest_praxis_forge.py",
     ):
         shutil.copy(ROOT / file, context)

@@ -9,13 +9,13 @@ from edge.routing.mcp_message import KNOWN_VERSIONS
 from edge.routing.mcp_response import MAX_BYTES, Json, ResponseReader, listed_tools
 from edge.wire.messages import Request
 from edge.wire.pool import Cluster, Endpoint
-from grid.telemetry.version import version
 from praxis_frozen import Frozen
+from praxis_version import VERSION
 
 if TYPE_CHECKING:
     import aiohttp
 
-IMPLEMENTATION: Final = {"name": "praxis-edge", "version": version()}
+IMPLEMENTATION: Final = {"name": "praxis-edge", "version": VERSION}
 _UNSUPPORTED: Final = (400, 404, 405, 501)  # as from a gateway that forwards only calls
 _MAX_PAGES: Final = 100
 

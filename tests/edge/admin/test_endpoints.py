@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from edge.version import BUILD
-from grid.telemetry.version import version
+from praxis_version import VERSION
 from tests.edge.kit.in_process_gateway import Edge, edge, write
 from tests.kit import backends
 
@@ -58,7 +58,7 @@ async def test_a_drain_withdraws_readiness_while_requests_are_served(made: Edge)
 
 async def test_details_identify_the_gateway(made: Edge) -> None:
     details = (await ask(made, "/details")).json()
-    assert (details["version"], details["build"]) == (version(), BUILD)
+    assert (details["version"], details["build"]) == (VERSION, BUILD)
 
 
 async def test_details_count_endpoints_and_report_rejections(made: Edge, tmp_path: Path) -> None:
