@@ -18,7 +18,7 @@ from aiohttp.test_utils import RawTestServer
 from grid.contract.parse import parse
 from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER
 from grid.reconcile import loop as reconcile_loop
-from grid.reconcile import main
+from grid.reconcile import operator
 from tests.grid.kit.fake_kube import FakeKube
 from tests.grid.kit.operators import gateway_context, identity
 from tests.grid.kit.resources import provider
@@ -71,29 +71,29 @@ class Site:
             "GRID_SWIM_BIND": self.address,
             "GRID_TEST_FAULTS": "1",
         }
-        settings, woken = main.read_settings(env, f"pod-{self.starts}"), asyncio.Event()
-        self.elector = elector = main.LeaderElector(
+        settings, woken = operator.read_settings(env, f"pod-{self.starts}"), asyncio.Event()
+        self.elector = elector = operator.LeaderElector(
             self.kube,
             settings.namespace,
-            main.LEASE_NAME,
+            operator.LEASE_NAME,
             settings.instance,
-            clock=main.time.monotonic,
-            now=main.time.time,
+            clock=operator.time.monotonic,
+            now=operator.time.time,
             timing=settings.lease,
             on_change=woken.set,
         )
-        self.mesh = main.MeshManager(
+        self.mesh = operator.MeshManager(
             self.kube,
             settings.mesh,
             self.name,
             settings.namespace,
             wake=woken.set,
-            now=main.monotonic_now,
-            chance=main.random,
-            nonce=lambda: os.urandom(main.NONCE_BYTES),
+            now=operator.monotonic_now,
+            chance=operator.random,
+            nonce=lambda: os.urandom(operator.NONCE_BYTES),
             is_leader=lambda: elector.is_leader,
         )
-        loop = main.assemble(settings, self.kube, self.http, elector, woken, self.mesh)
+        loop = operator.assemble(settings, self.kube, self.http, elector, woken, self.mesh)
         self.tasks = [asyncio.ensure_future(part.run()) for part in (elector, loop)]
 
     async def kill(self):
@@ -114,7 +114,7 @@ class Simulation:
             return web.Response(status=200 if self.healthy or request.path == "/steady" else 503)
 
         self.backend = await stack.enter_async_context(RawTestServer(backend))
-        authority, http, specs = Authority(folder), await stack.enter_async_context(main.session()), {}
+        authority, http, specs = Authority(folder), await stack.enter_async_context(operator.session()), {}
         for name, region in REGIONS.items():
             leaf = authority.leaf(name, names=(f"{name}.grid.internal",))
             specs[name] = {
@@ -189,10 +189,10 @@ class Simulation:
 
 async def simulate(seed, folder, monkeypatch):
     now, epoch, rng = asyncio.get_running_loop().time, time.time(), random.Random(seed)
-    monkeypatch.setattr(main, "time", SimpleNamespace(monotonic=now, time=lambda: epoch + now()))
+    monkeypatch.setattr(operator, "time", SimpleNamespace(monotonic=now, time=lambda: epoch + now()))
     monkeypatch.setattr(reconcile_loop, "time", SimpleNamespace(perf_counter=now, thread_time=now))
-    monkeypatch.setattr(main, "_MONOTONIC_EPOCH", epoch)
-    monkeypatch.setattr(main, "random", random.Random(seed))
+    monkeypatch.setattr(operator, "_MONOTONIC_EPOCH", epoch)
+    monkeypatch.setattr(operator, "random", random.Random(seed))
     grid = Simulation(rng)
     faults = [
         (fault, name)
