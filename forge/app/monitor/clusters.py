@@ -17,7 +17,7 @@ from forge.app.monitor.grace import Grace
 from forge.app.monitor.missing import MISSING, LabFiles, Missing, MissingWorkloads
 from forge.app.monitor.operands import other_verdicts
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
-from forge.app.readiness.single_look import Look, acted_on_at, faults_ended_at, restores
+from forge.app.readiness.single_look import Look, acted_on_at, faults_ended_at, injections, restores
 from forge.app.secrets import add_cluster_secrets, add_pod_values
 from forge.app.workloads import unless_refused
 from forge.plan.faults.records import FaultTarget, TargetType
@@ -106,7 +106,8 @@ class ClusterReader:
         with self._masker.learning() as known:
             for one in objects:
                 add_pod_values(known, one["spec"].get("template", one))
-        grace = Grace(self._name, look.at, restores(state), acted_on_at(state, Key("cluster", self._name)))
+        started_at = acted_on_at(state, Key("cluster", self._name))
+        grace = Grace(self._name, look.at, restores(state), injections(state), started_at)
         others = other_verdicts(self._adapters, state, self._name, desired, look)
         found: tuple[Workload, ...] = ()
         for one in objects:

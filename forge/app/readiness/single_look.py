@@ -48,6 +48,18 @@ def restores(state: State) -> dict[str, float]:
     return {entry.subject: entry.at for entry in _activity(state) if entry.type == "restore"}
 
 
+def injections(state: State) -> dict[str, float]:
+    """Return the Unix time at which each fault in `restores` had begun, by its name."""
+    active: dict[str, float] = {}
+    ended = {}
+    for entry in _activity(state):
+        if entry.type == "fault":
+            active.setdefault(entry.subject, entry.at)
+        elif entry.type == "restore":
+            ended[entry.subject] = active.pop(entry.subject, 0.0)
+    return ended
+
+
 def acted_on_at(state: State, key: Key) -> float:
     """Return the Unix time at which a command last created, started or changed a resource, or 0."""
     actions = (entry for entry in _activity(state) if (entry.type, entry.subject) == ("action", str(key)))

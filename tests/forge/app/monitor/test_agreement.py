@@ -6,6 +6,8 @@ import signal
 import time
 from contextlib import closing
 from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 from kubernetes.client import AppsV1Api, CoreV1Api, CustomObjectsApi
@@ -93,6 +95,26 @@ def test_both_show_the_addresses_of_a_load_balancer_and_a_forward(scene):
         lambda found: ("web (forward)", forward.live.address) in found,
         60,
     )
+
+
+def test_output_without_captures_has_the_addresses_of_status_and_needs_no_forge_yaml(scene):
+    forge, lab, _ = scene
+    status = lab.status()
+    addresses = {str(row.key): row.live.address for row in status.rows if row.live}
+    file = forge.folder / "forge.yaml"
+    text = file.read_text()
+    file.write_text("broken: [")
+    try:
+        outputs = forge.data("output")["outputs"]
+    finally:
+        file.write_text(text)
+    assert Path(outputs.pop("clusters.east.kubeconfig")).is_file()
+    assert outputs == {
+        "forwards.web.address": addresses["forward/web"],
+        "loadBalancers.east.default.public": status.load_balancers[0].addresses[0],
+        "services.app.address": addresses["service/app"],
+        "services.db.address": addresses["service/db"],
+    }
 
 
 @pytest.mark.parametrize(
@@ -240,14 +262,16 @@ def test_a_failing_custom_resource_stays_red_until_a_command_changes_it(scene, m
     forge, lab, monitor = scene
     objects, file = CustomObjectsApi(lab.kube("east")), forge.folder / "balancer.yaml"
 
-    def report(status):
-        body = {"status": {"conditions": [{"type": "Ready", "status": status, "message": "no route"}]}}
+    def report(status, since=0):
+        at = datetime.fromtimestamp(since, UTC).isoformat()
+        condition = {"type": "Ready", "status": status, "message": "no route", "lastTransitionTime": at}
+        body = {"status": {"conditions": [condition]}}
         objects.patch_namespaced_custom_object(
             "example.org", "v1", "default", "alerts", "one", body, field_manager="alerts"
         )
 
-    def health_when_not_ready():
-        report("False")
+    def health_when_not_ready(since=0):
+        report("False", since)
         try:
             with closing(lab.monitor()) as page:
                 return eventually(lambda: page.snapshot().item(ALERT)).health
@@ -266,6 +290,11 @@ def test_a_failing_custom_resource_stays_red_until_a_command_changes_it(scene, m
     file.write_text(OBJECTS.replace("{name: public}", "{name: public, labels: {edited: one}}"))
     forge("up")
     assert health_when_not_ready() == "failing"
+    forge("fault", "partition", "east", "--peer", "db")
+    during_the_fault = int(time.time())
+    forge("fault", "restore", "--all")
+    assert health_when_not_ready(since=began_at - 1) == "failing"
+    assert health_when_not_ready(since=during_the_fault) == "starting"
     file.write_text(OBJECTS.replace("size: 1", "size: 2"))
     forge("up")
     assert health_when_not_ready() == "starting"
