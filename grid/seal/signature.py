@@ -16,6 +16,8 @@ _PrivateKey = (
     ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey
 )
 _PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey | ed448.Ed448PublicKey
+# The first one imports OpenSSL's backend, which a standby operator must not leave until it takes over.
+_ECDSA = ec.ECDSA(SHA256())
 
 
 class SigningKey(Frozen):
@@ -58,7 +60,7 @@ def _public_key(certificate: bytes) -> _PublicKey | None:
 def _algorithm(key: _PrivateKey | _PublicKey) -> tuple[Any, ...]:
     """Return the hash and padding arguments that `sign` and `verify` need for this type of key."""
     if isinstance(key, ec.EllipticCurvePrivateKey | ec.EllipticCurvePublicKey):
-        return (ec.ECDSA(SHA256()),)
+        return (_ECDSA,)
     if isinstance(key, rsa.RSAPrivateKey | rsa.RSAPublicKey):
         return padding.PSS(padding.MGF1(SHA256()), padding.PSS.DIGEST_LENGTH), SHA256()
     return ()

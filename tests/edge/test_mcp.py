@@ -2,6 +2,8 @@
 
 import asyncio
 import json
+import subprocess
+import sys
 from contextlib import closing
 
 import httpx2
@@ -254,3 +256,13 @@ def test_a_response_is_found_in_a_stream_wherever_it_is_split(cuts, newline):
 def test_a_response_is_bounded():
     with pytest.raises(ValueError, match="4 MiB"):
         ResponseReader(is_stream=False).feed(bytes(MAX_BYTES + 1), last=False)
+
+
+def test_the_client_that_lists_tools_is_loaded_with_the_filter():
+    code = """
+import sys
+from edge.filters.mcp.filter import Mcp
+Mcp.build(Mcp.config(), None)
+print("aiohttp" in sys.modules)
+"""
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "True\n"

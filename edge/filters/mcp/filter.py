@@ -1,5 +1,6 @@
 """Parse a JSON-RPC message sent to the MCP endpoint (Streamable HTTP), for authorization and routing."""
 
+from importlib import import_module
 from typing import ClassVar, Final
 
 import msgspec
@@ -25,6 +26,7 @@ class Mcp:
 
     @classmethod
     def build(cls, options: Options, _: FilterContext) -> Mcp:
+        import_module("aiohttp")  # `grid_route` lists tools with it, and no request may wait for an import
         return cls(options)
 
     def on_body(self, exchange: Exchange) -> Response | None:

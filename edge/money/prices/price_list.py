@@ -10,7 +10,7 @@ from copy import copy
 from dataclasses import field
 from datetime import UTC, datetime
 from decimal import Decimal
-from functools import cached_property
+from functools import cache, cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from edge.config.spending import Price
@@ -79,6 +79,10 @@ class PriceList(Frozen):
     listing: Listing | None = None
     is_at_vendor: bool = False
     _cache: dict[object, Rates] = field(default_factory=dict, init=False, compare=False, repr=False)
+
+    def __post_init__(self) -> None:
+        if self.listing is not None:
+            _load_calculator()
 
     @property
     def is_known(self) -> bool:
@@ -279,6 +283,18 @@ def _rates_for(prices: ModelPrice, prompt_tokens: int, markup: Decimal) -> dict[
             reached = [step.price for step in rate.tiers if prompt_tokens > step.start]
             table[key] = reached[-1] if reached else rate.base
     return {key: rate * markup if key.endswith("_mtok") else rate for key, rate in table.items()}
+
+
+@cache
+def _load_calculator() -> None:
+    """Make `genai-prices` import the modules that it needs for its first cost.
+
+    That must not wait for the first paid answer, because an upgrade may have replaced their files by then.
+    """
+    from genai_prices import Usage
+    from genai_prices.types import ModelPrice
+
+    ModelPrice(input_mtok=Decimal(1)).calc_price(Usage(input_tokens=1))
 
 
 def _published_usd(listing: Listing, rates: Rates, counts: Units) -> float:

@@ -1,5 +1,7 @@
 """What an answer used and what that costs, in millionths of a USD. No gateway runs."""
 
+import subprocess
+import sys
 from datetime import UTC, datetime
 
 import genai_prices
@@ -208,3 +210,16 @@ def test_prices_that_were_used_equal_those_of_a_reload():
     used, reloaded = PriceList({"input": 1.0}), PriceList({"input": 1.0})
     used.rates(1, WALL)
     assert used == reloaded
+
+
+@pytest.mark.slow
+def test_the_first_cost_imports_nothing():
+    code = f"""
+import sys
+from edge.money.prices.price_list import PriceList
+from grid.contract.listings import find_listing
+prices = PriceList({{}}, find_listing("openai", ["gpt-5"]))
+loaded = set(sys.modules)
+print(prices.cost({TEXT}, {{}}, {WALL}).usd > 0, set(sys.modules) - loaded)
+"""
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "True set()\n"
