@@ -12,6 +12,7 @@ from forge.app.lab import LocatedLab, require_running
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import ForgeError, NotOurs, ToolMissing, UsageError
+from forge.home import require_home
 from forge.host.kube import kubeconfig as private_kubeconfig
 from forge.host.kube import user_kubeconfig as files
 from forge.plan.clusters.kubeconfig_links import FOLDER as LINKED_KUBECONFIGS
@@ -138,7 +139,7 @@ def merge(
     """
     found = _recorded_clusters(lab, request)
     owner, new = found.state.owner, _document(found, names, network=network)
-    file = files.users_file(environ, Path.home()).absolute()
+    file = files.users_file(environ, require_home("your kubeconfig")).absolute()
     # A merge replaces the lab's entries, so a suite that uses this file would reach another cluster.
     if file.resolve().parent == (lab.state_dir / LINKED_KUBECONFIGS).resolve():
         raise NotOurs(

@@ -7,6 +7,7 @@ from enum import Enum, IntEnum, auto
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
+from forge.home import home_folder
 from forge.host import git_files
 from forge.plan.clusters.kubeconfig_links import is_link_target
 from forge.plan.restarts.editor_files import is_editor_file
@@ -83,7 +84,8 @@ def walk(top: Path, scope: Scope, state_dir: Path) -> Iterator[tuple[str, GitSta
     skipped = {str(state_dir), *(git_files.ignored_paths(top) if is_in_git else ())} - {str(top)}
     is_left_out = is_editor_file if scope is Scope.MOUNT else is_written_by_programs
     rules_in: dict[str, _IgnoreRules] = {}
-    home = Path.home().resolve()
+    home = home_folder()
+    home = home.resolve() if home else None
     for folder, folders, files in os.walk(top):
         rules = rules_in.get(folder.rpartition("/")[0], ())
         if scope is not Scope.MOUNT and any(marker[1:] in files for marker in _MARKERS):

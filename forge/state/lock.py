@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from forge.errors import LockHeld, OperationFailed
+from forge.home import default_state_home
 from praxis_frozen import Frozen
 
 if TYPE_CHECKING:
@@ -95,7 +96,7 @@ def remove_if_unused(directory: Path) -> None:
 
 def host_directory() -> Path:
     """Return the per-user directory shared by all labs on this host."""
-    base = os.environ.get("XDG_STATE_HOME") or str(Path("~/.local/state").expanduser())
+    base = os.environ.get("XDG_STATE_HOME") or default_state_home()
     return Path(base) / "praxis-forge"
 
 

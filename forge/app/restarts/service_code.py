@@ -12,6 +12,7 @@ from pathlib import Path
 
 from forge.app.lab import LocatedLab
 from forge.app.stores import is_store
+from forge.home import home_folder
 from forge.host import git_files
 from forge.host.baselines import Baselines, Run
 from forge.host.data_folders import holds_data
@@ -91,7 +92,7 @@ class LabCode:
     def folders(self, service: Service) -> list[Path]:
         """Return the folders that a service sees: its mounts, and for a process also its project."""
         # A folder such as `/`, /var/log or a cache in the home folder is no part of the project.
-        around = self.root if self.root.parent in (Path.home(), Path("/")) else self.root.parent
+        around = self.root if self.root.parent in (home_folder(), Path("/")) else self.root.parent
         found = [path for path in self.mounts(service) if os.path.isdir(path)]  # noqa: PTH112 - may be unreadable
         found = [path for path in found if path.is_relative_to(around) or self._repository_of(path)]
         if not service.image and not self.is_store(service):

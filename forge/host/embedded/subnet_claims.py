@@ -21,6 +21,7 @@ from pathlib import Path
 
 from forge import atomic
 from forge.errors import NotOurs, OperationFailed
+from forge.home import default_state_home
 from forge.host.embedded import subnet_notices
 from praxis_frozen import Frozen
 
@@ -63,8 +64,12 @@ def registry_dir(environ: Mapping[str, str], state_dir: Path | None = None) -> P
         if known and Path(known).is_dir():
             return Path(known)
     state = environ.get("XDG_STATE_HOME", "")
-    home = Path(environ.get("HOME") or Path("~").expanduser())
-    base = Path(state) if state.startswith("/") else home / ".local" / "state"
+    if state.startswith("/"):
+        base = Path(state)
+    elif environ.get("HOME"):
+        base = Path(environ["HOME"], ".local", "state")
+    else:
+        base = default_state_home()
     return base / "praxis-forge" / "networks"
 
 

@@ -4,6 +4,7 @@ import os
 import posixpath
 from pathlib import Path
 
+from forge.home import home_folder, require_home
 from forge.plan.clusters.kubeconfig_links import is_link_target, target_name
 
 
@@ -12,7 +13,7 @@ def locate(written: str, root: Path, state_dir: Path) -> Path:
     first, _, rest = posixpath.normpath(written).partition("/")
     path = root / written
     if first == "~":
-        path = Path.home() / rest
+        path = require_home(written) / rest
     elif first == ".forge":
         path = state_dir / rest
     return Path(os.path.realpath(path.parent), path.name)
@@ -20,7 +21,7 @@ def locate(written: str, root: Path, state_dir: Path) -> Path:
 
 def obstacle(path: Path, target: Path) -> tuple[str, str] | None:
     """Return why *path* may not become a link to *target*, and what to do about that. None if it may."""
-    if path == locate("~/.kube/config", path, path):
+    if home_folder() and path == locate("~/.kube/config", path, path):
         return (
             "it is your own kubeconfig",
             "choose another path; for a suite that names this file, see `praxis-forge explain FG0798`",
