@@ -75,6 +75,15 @@ def test_failures_that_stay_red(tmp_path, tests, arguments):
     assert code == pytest.ExitCode.TESTS_FAILED, output
 
 
+@pytest.mark.slow
+def test_a_worker_with_only_an_unsteady_test_does_not_excuse_another_workers_failure(tmp_path):
+    (tmp_path / "test_seeded.py").write_text(
+        f"{HEAD}\n@pytest.mark.parametrize('seed', [1])\ndef test_it(seed): assert False"
+    )
+    code, output = run(tmp_path, ONCE, "-pxdist", "-n2", "--dist=loadfile", "test_seeded.py", "test_toy.py")
+    assert code == pytest.ExitCode.TESTS_FAILED, output
+
+
 SKIPS = """
 @pytest.mark.needs("sh", "no-such-program")
 @pytest.mark.parametrize("n", [1, 2])

@@ -43,6 +43,8 @@ def _is_property(item, report) -> bool:
 
 
 def pytest_terminal_summary(terminalreporter, config):
+    if hasattr(config, "workerinput"):  # an xdist worker knows only its own failures
+        return
     reports = terminalreporter.getreports("failed") + terminalreporter.getreports("error")
     record, stopped_early = config.getoption("record_retryable"), config.getoption("maxfail")
     if record and not stopped_early and all(getattr(report, "retryable", False) for report in reports):
