@@ -39,13 +39,17 @@ define ensure_venv
 endef
 # A package whose install was interrupted may look complete.
 REPAIR = $(if $(wildcard $@.unfinished),--force-reinstall)
+# An idle core writes the bytecode of the source and of the servers' libraries, which the first lab would wait for.
+IN_BACKGROUND := >/dev/null 2>&1 &
 
 $(READY): pyproject.toml requirements/runtime.txt $(if $(realpath $(BIN)/python),,no-python)
 	@echo "preparing $(VENV) (once)"
+	@$(PYTHON) -m compileall -qq forge grid edge e2e $(IN_BACKGROUND)
 	$(ensure_venv)
 	@touch $@.unfinished
 	@$(PIP) $(REPAIR) 'uv>=0.8' || true
 	@$(call install,$(REPAIR) -c requirements/runtime.txt --editable .)
+	@$(BIN)/python -c 'import kubernetes.dynamic, edge.admin.endpoints, grid.reconcile.operator' $(IN_BACKGROUND)
 	@rm $@.unfinished && touch $@
 
 $(TOOLS): $(READY) requirements/dev.txt

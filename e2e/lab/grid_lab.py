@@ -151,9 +151,14 @@ class GridLab:
         """The services that publish a port in forge.yaml. Raises ForgeError."""
         return {service.name for service in self.api.spec().services if service.ports}
 
-    @cached_property
+    @property
     def addresses(self) -> Mapping[str, str]:
         """Service name -> its address on the lab network."""
+        with self._lock:  # several threads ask at a scenario's start, and each status takes a second
+            return self._addresses
+
+    @cached_property
+    def _addresses(self) -> Mapping[str, str]:
         rows = self.api.status().rows
         return {row.key.name: str(row.live.address) for row in rows if row.key.kind == "service" and row.live}
 

@@ -139,13 +139,13 @@ SCENARIO = Scenario(
         ),
         Step(
             "16. Many sessions spread over both east providers and stay in the region.",
-            (routing.send_sessions("corpus", CORPUS), routing.spread_over_east("corpus")),
+            (routing.send_sessions("corpus", CORPUS, per_client=16), routing.spread_over_east("corpus")),
         ),
         Step(
             "17. Kill one provider: the running edge moves its sessions to the other.",
             action=actions.fault("kill", SIM_A),
             checks=(
-                routing.send_sessions("after kill", CORPUS),
+                routing.send_sessions("after kill", CORPUS, per_client=16),
                 routing.only_moved("corpus", "after kill", {EAST_A: EAST_B}),
                 timing.time_delivery(
                     Bound.CONVERGENCE, "the edge avoids sim-a", checks.closed_to_new(EAST, names=(EAST_A,))

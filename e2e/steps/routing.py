@@ -3,9 +3,13 @@
 import secrets
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
+from itertools import batched, chain
 
 from e2e.lab.grid_lab import EAST_CLUSTERS, EDGE, MODEL, US
+from e2e.lab.http_client import HttpResponse
 from e2e.runner.scenario import Check, CheckFailed, CheckPending, Evidence, ScenarioContext, eventually
 from e2e.steps import actions, checks
 
@@ -26,16 +30,22 @@ def served_by(
     return check
 
 
-def send_sessions(name: str, sessions: Sequence[str]) -> Check:
+def send_sessions(name: str, sessions: Sequence[str], *, per_client: int | None = None) -> Check:
     """Check that one request for each of *sessions* succeeds, and record where each went.
 
-    The list of upstream clusters is stored in the run's memory as *name*.
+    The list of upstream clusters is stored in the run's memory as *name*. With *per_client*, several clients
+    send at once, each that many requests.
     """
 
-    def check(run: ScenarioContext) -> Evidence:
+    def send(run: ScenarioContext, batch: Sequence[str]) -> list[HttpResponse]:
         client = run.lab.client()
         with closing(client.connection):
-            responses = [client.chat(session=run.session_id(session)) for session in sessions]
+            return [client.chat(session=run.session_id(session)) for session in batch]
+
+    def check(run: ScenarioContext) -> Evidence:
+        with ThreadPoolExecutor() as clients:
+            batches = batched(sessions, per_client or len(sessions), strict=False)
+            responses = list(chain.from_iterable(clients.map(partial(send, run), batches)))
         failed = [f"{a.status} {a.error or a.code}" for a in responses if a.status != 200]
         if failed:
             raise CheckFailed(
