@@ -6,6 +6,7 @@ are errors, and alias expansion is bounded.
 
 import re
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any
 
 import yaml
@@ -139,6 +140,7 @@ def read(file: str, text: str) -> YamlDocument:
     return document
 
 
+@lru_cache(maxsize=1)  # `key create` asks five questions of one file
 def _compose(file: str, text: str) -> yaml.Node:
     """Compose the YAML node tree. Raises ConfigRejected if the text is invalid or empty."""
     try:
