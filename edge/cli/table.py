@@ -1,10 +1,10 @@
 """Lay out the tables of the `praxis-edge` commands, which may have a million rows."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import repeat
+from typing import Any
 
 BATCH_ROWS = 2000
-_DOLLARS = "{:.4f}"
+_DOLLARS = "%.4f"
 
 type Columns = dict[str, list[object]]
 """Some rows of a table, as a list of values for each column. Whole columns are faster to format than rows."""
@@ -41,39 +41,40 @@ class Table:
         for at, name in enumerate(self._names):
             values = rows.get(name, empty)
             types = set(map(type, values))
-            cells = _cells(values, types)
-            self._widths[at] = max(self._widths[at], *map(len, cells))
+            cells, width = _cells(values, types)
+            self._widths[at] = max(self._widths[at], width)
             self._has_number[at] |= not types.isdisjoint((int, float))
-            batch.append("\t".join(cells))
+            batch.append(cells)
         self._batches.append(batch)
 
     def text(self, column_count: int) -> Iterator[str]:
         """Yield the table's text in pieces, with only its first *column_count* columns."""
+        signs = ("" if has_number else "-" for has_number in self._has_number[:column_count])
+        line = "  ".join(f"%{sign}{width}s" for sign, width in zip(signs, self._widths, strict=False))
         for batch in self._batches:
-            columns = []
-            for at, cells in enumerate(batch[:column_count]):
-                align = str.rjust if self._has_number[at] else str.ljust
-                columns.append(map(align, cells.split("\t"), repeat(self._widths[at])))
-            lines = map("  ".join, zip(*columns, strict=True))
-            yield "\n".join(map(str.rstrip, lines)) + "\n"
+            rows = zip(*(cells.split("\t") for cells in batch[:column_count]), strict=True)
+            yield "\n".join([(line % row).rstrip() for row in rows]) + "\n"
 
 
-def _cells(values: list[object], types: set[type]) -> list[str]:
-    """Format a column whose values have these *types*. Most columns need no decision for each cell."""
-    if types == {float}:
-        return list(map(_DOLLARS.format, values))
-    if types <= {int, str}:
-        cells = list(map(str, values))
-        if "".join(cells).isprintable():
-            return cells
-    return list(map(_cell, values))
+def _cells(values: list[Any], types: set[type]) -> tuple[str, int]:
+    """Return the cells of a column whose values have these *types*, joined by tabs, and the column's width.
+
+    Most columns need no decision for each cell.
+    """
+    if types in ({int}, {float}):
+        form = "%d" if types == {int} else _DOLLARS
+        width = max(len(form % min(values)), len(form % max(values)))
+        return "\t".join([form] * len(values)) % tuple(values), width
+    is_plain = types == {str} and "".join(values).isprintable()
+    cells = values if is_plain else list(map(_cell, values))
+    return "\t".join(cells), max(map(len, cells))
 
 
 def _cell(value: object) -> str:
     if value is None:
         return "-"
     if isinstance(value, float):
-        return _DOLLARS.format(value)
+        return _DOLLARS % value
     text = str(value)
     # A tenant name can come from a client's token, and must not send control characters to the terminal.
     return text if text.isprintable() else ascii(text)
