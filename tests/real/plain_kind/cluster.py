@@ -50,7 +50,10 @@ class UsersCluster:
         space = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}
         account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}
         listed = {"apiVersion": "v1", "kind": "List", "items": [space, account, *objects]}
-        self.kubectl("apply", "--server-side", "-n", namespace, "-f-", stdin=json.dumps(listed))
+        # To validate a List, kubectl makes a new server build its whole OpenAPI v2 document within 32 s.
+        # Server-side apply rejects unknown fields anyway.
+        flags = ("--server-side", "--validate=false", "-n", namespace)
+        self.kubectl("apply", *flags, "-f-", stdin=json.dumps(listed))
         for one in objects:
             name = f"{one['kind']}/{one['metadata']['name']}"
             if one["kind"] in ("Deployment", "StatefulSet"):
