@@ -31,5 +31,5 @@ def require_home(needed_for: str, *, or_variable: str = "") -> Path:
 
 
 def default_state_home() -> Path:
-    """Return the folder that stands in for XDG_STATE_HOME. Raises OperationFailed FG0205."""
+    """Return ~/.local/state, the default of XDG_STATE_HOME. Raises FG0205 without a home folder."""
     return require_home("the state that all labs share", or_variable="XDG_STATE_HOME") / ".local" / "state"

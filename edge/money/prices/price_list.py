@@ -287,7 +287,7 @@ def _rates_for(prices: ModelPrice, prompt_tokens: int, markup: Decimal) -> dict[
 
 @cache
 def _load_calculator() -> None:
-    """Make `genai-prices` import the modules that it needs for its first cost.
+    """Compute a dummy price, so that the `genai-prices` library does its deferred imports now.
 
     That must not wait for the first paid answer, because an upgrade may have replaced their files by then.
     """

@@ -49,7 +49,7 @@ def restores(state: State) -> dict[str, float]:
 
 
 def injections(state: State) -> dict[str, float]:
-    """Return the Unix time at which each fault in `restores` had begun, by its name."""
+    """Map the name of each fault that has ended to the Unix time at which it was injected."""
     active: dict[str, float] = {}
     ended = {}
     for entry in _activity(state):
